@@ -3,6 +3,8 @@
 mod cluster;
 mod definitions;
 mod dispatchers;
+#[cfg(test)]
+mod every_key;
 mod findings;
 mod folder;
 mod live;
@@ -14,12 +16,13 @@ use super::schema::{self, SchemaFile};
 use crate::{
     bounds::Bounds,
     config::{self, FileProblem, PolicyDocument, given_secrets},
-    control::view_changes::view_changes,
+    control::changes::{self, Configuration},
     file,
     view::{State, View},
 };
 use anyhow::{Context, anyhow, bail, ensure};
 use proto::{
+    control::Control,
     doc::{self, Node, Problem, Value, suggest},
     mask::DataKind,
     policy::{dialect, report},
@@ -58,7 +61,7 @@ pub struct CheckArgs {
     config: Option<PathBuf>,
     #[command(flatten)]
     trial: trial::TrialArgs,
-    /// Show what changes in the policies, compared with this older file or folder
+    /// Show what changes, compared with this older file or folder
     #[arg(long, value_name = "OLD")]
     against: Option<PathBuf>,
     /// Exit with 1 on a warning too, and with --against on whatever may allow more. This needs none
@@ -88,7 +91,13 @@ impl CheckArgs {
 struct Checked {
     policies: Vec<Arc<PolicyDocument>>,
     /// A policy's file has none.
-    view: Option<Arc<View>>,
+    served: Option<Configuration>,
+}
+
+impl Checked {
+    fn view(&self) -> Option<&View> {
+        self.served.as_ref().map(|served| &*served.view)
+    }
 }
 
 #[derive(Debug, PartialEq)]
@@ -133,7 +142,7 @@ pub fn run(mut args: CheckArgs) -> anyhow::Result<ExitCode> {
             checked => checked?,
         };
     }
-    if args.strict && out.warnings + out.widenings > 0 {
+    if args.strict && out.fails_strict() {
         let message = format!(
             "error: --strict allows no warning, and no change that may allow more; warnings: {}, such changes: {}",
             out.warnings, out.widenings
@@ -177,7 +186,7 @@ fn check(out: &mut Findings, path: &Path, args: &CheckArgs) -> anyhow::Result<bo
     }
     fine &= args
         .trial
-        .run(out, &new.policies, new.view.as_deref(), &definitions)?;
+        .run(out, &new.policies, new.view(), &definitions)?;
     if let Some(old) = &args.against {
         // The old file's warnings are not the change's fault.
         let warnings = out.warnings;
@@ -186,16 +195,10 @@ fn check(out: &mut Findings, path: &Path, args: &CheckArgs) -> anyhow::Result<bo
         };
         out.warnings = warnings;
         ensure!(
-            !args.strict || old.view.is_some() == new.view.is_some(),
+            !args.strict || old.served.is_some() == new.served.is_some(),
             "--against compares a policy with a policy, and a configuration or a folder with another"
         );
-        if let (Some(old), Some(new)) = (&old.view, &new.view) {
-            for change in view_changes(old, new) {
-                let allows_more = change.contains(" more: ");
-                out.change(change, allows_more);
-            }
-        }
-        against(out, &old.policies, &new.policies);
+        against(out, &old, &new);
     }
     Ok(fine)
 }
@@ -252,7 +255,7 @@ fn read(
         Document::Policy => Ok(
             read_policy(out, path, &text, summarise).map(|policy| Checked {
                 policies: vec![Arc::new(policy)],
-                view: None,
+                served: None,
             }),
         ),
         Document::Grants => bail!(
@@ -361,7 +364,11 @@ fn report_config(
     }
     Some(Checked {
         policies: loaded.policies().cloned().collect(),
-        view: Some(loaded.view),
+        served: Some(Configuration::new(
+            view.clone(),
+            &loaded,
+            Control::default(),
+        )),
     })
 }
 
@@ -422,8 +429,19 @@ fn read_policy(
     Some(PolicyDocument::new(String::new(), file, loaded))
 }
 
+/// Prints what has changed, and counts the changes that may allow more.
+fn against(out: &mut Findings, old: &Checked, new: &Checked) {
+    if let (Some(old), Some(new)) = (&old.served, &new.served) {
+        for difference in changes::compare(old, new) {
+            let may_allow_more = difference.may_allow_more();
+            out.change(difference.sentence, may_allow_more);
+        }
+    }
+    policies_against(out, &old.policies, &new.policies);
+}
+
 /// Prints what changed in each policy; policies of configurations belong together by name.
-fn against(out: &mut Findings, old: &[Arc<PolicyDocument>], new: &[Arc<PolicyDocument>]) {
+fn policies_against(out: &mut Findings, old: &[Arc<PolicyDocument>], new: &[Arc<PolicyDocument>]) {
     let among =
         |policies: &[Arc<PolicyDocument>], name: &str| policies.iter().any(|p| p.name == name);
     for gone in old.iter().filter(|policy| !among(new, &policy.name)) {

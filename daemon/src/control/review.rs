@@ -2,10 +2,11 @@
 
 use super::{
     builder::ViewBuilder,
+    changes::Configuration,
     check::check_changes,
     plan::{is_for_people, plan, with_files},
 };
-use crate::{config::Loaded, hash::hash_token, view::View};
+use crate::{config::Loaded, hash::hash_token};
 use proto::{
     admin::control::Document,
     control::{Change, Control, Kind},
@@ -13,11 +14,11 @@ use proto::{
 use serde_json::Value;
 use std::collections::BTreeSet;
 
-/// The view, and the warnings and notes about the documents. An error has a line for each problem.
+/// What is served, and the remarks about the documents. An error has a line for each problem.
 pub(crate) fn review(
     files: &Loaded,
     documents: &[Document],
-) -> Result<(View, Vec<String>), String> {
+) -> Result<(Configuration, Vec<String>), String> {
     let mut control = Control::default();
     let plan = plan(documents, &control, false, "").map_err(|problems| problems.join("\n"))?;
     let placed = |message: &str| with_files(message, documents, &plan.changes);
@@ -60,7 +61,7 @@ pub(crate) fn review(
         .map(|remark| placed(remark))
         .chain(warnings)
         .collect();
-    Ok((view, remarks))
+    Ok((Configuration::new(view.into(), files, control), remarks))
 }
 
 /// `apply` keeps a grant's token, so two folders must give it the same one to be compared.

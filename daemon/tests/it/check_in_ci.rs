@@ -215,6 +215,69 @@ fn a_folder_for_apply_is_tested_without_a_gateway() {
 }
 
 #[test]
+fn a_folder_may_allow_more_to_grants_and_servers_that_it_does_not_contain() {
+    let project = Project::with("README.md", "");
+    let files = [
+        ("policies/guarded", GUARDED),
+        ("policies/open", OPEN),
+        ("servers/s", "url: https://s.example/mcp"),
+        ("access/support", "servers: { s: guarded }"),
+        ("access/one", "servers: { s: open }"),
+        ("access/all", "servers: { '*': open }"),
+        ("grants/g", "{ access: one, client: laptop }"),
+    ];
+    for (file, text, code, part) in [
+        (
+            "access/support",
+            "servers: { s: open }",
+            1,
+            "support: may allow more: `servers.s`",
+        ),
+        (
+            "grants/g",
+            "{ access: all, client: laptop }",
+            1,
+            "g: may allow more: `access`",
+        ),
+        (
+            "grants/g",
+            "{ access: one }",
+            1,
+            "g: may allow more: `client`",
+        ),
+        (
+            "grants/g",
+            "{ access: one, client: laptop, label: Mine }",
+            0,
+            "fine",
+        ),
+        (
+            "servers/t",
+            "url: https://t.example/mcp",
+            1,
+            "t: may allow more: each access set",
+        ),
+    ] {
+        for (file, text) in files {
+            project.write(&format!("old/{file}.yaml"), text);
+            project.write(&format!("new/{file}.yaml"), text);
+        }
+        project.write(&format!("new/{file}.yaml"), text);
+        check(&project, "new --strict --against old", code, part);
+    }
+}
+
+#[test]
+fn a_changed_setting_fails_a_strict_comparison() {
+    let project = Project::with("old.yaml", "cluster: { when_silent: deny }");
+    project.write("new.yaml", "cluster: { commands_from_cluster: true }");
+    for key in ["when_silent` is removed", "commands_from_cluster` changes"] {
+        let part = format!("configuration: may allow more: `cluster.{key}");
+        check(&project, "new.yaml --strict --against old.yaml", 1, &part);
+    }
+}
+
+#[test]
 fn people_who_lose_a_server_may_gain_it_through_a_later_grant() {
     let with = |servers: &str| {
         format!(
@@ -314,4 +377,54 @@ fn putting_a_server_names_what_it_drops() {
         "{tried}"
     );
     assert!(put(&["--url", "http://127.0.0.1:9/b"]).contains("`pin` is removed"));
+}
+
+#[test]
+fn the_trail_of_a_reload_compares_what_is_served() {
+    let files = |policy: &str, grants: &str| {
+        format!(
+            "servers: {{ s: {{ url: 'http://127.0.0.1:9/mcp' }} }}\n\
+             policies:\n  p: {{ inline: {{ version: '1', default: deny }} }}\n  \
+             q: {{ inline: {{ version: '1', default: allow }} }}\n\
+             access: {{ a: {{ servers: {{ s: {policy} }} }} }}\n{grants}"
+        )
+    };
+    let imported = format!(
+        "grants:\n  - id: web\n    label: web (imported from mcp.json)\n    \
+         token_sha256: {}\n    servers: {{ s: p }}\n",
+        new_token().sha256
+    );
+    let gate = Gate::start(&files("p", &imported));
+    let run = |line: &str| {
+        let output = ask(&gate, &Vec::from_iter(line.split(' ')));
+        assert!(output.status.success(), "{line}: {}", told(&output));
+    };
+    run("grant create --id agent --access a");
+    run("grant rotate web");
+    // The file's grant is no longer served, and this bound takes effect only with a restart.
+    gate.rewrite(&files("q", "bounds: { quota_wait: 1s }\n"));
+    assert!(told(&ask(&gate, &["reload"])).contains("bounds.quota_wait"));
+    let changed = gate.audit(1, |line| line["action"] == "files.change");
+    assert_eq!(
+        changed[0]["detail"],
+        "grant agent: may allow more: the policy at s: p → q; \
+         access set a: may allow more: `servers.s` changes from \"p\" to \"q\""
+    );
+}
+
+#[test]
+fn the_trail_of_a_reload_counts_the_changes_that_it_has_no_room_for() {
+    let gate = Gate::start("");
+    let short = Vec::from_iter((0..9).map(|at| format!("h{at}.example.com")));
+    let long = vec![format!("{}com", "example.".repeat(25))];
+    for (count, hosts, end) in [
+        (1, short, "\"h2.example.com\"; and 6 more changes"),
+        (2, long, "…; and 9 more changes"),
+    ] {
+        gate.rewrite(&format!("hosts: {}\n", json!(hosts)));
+        assert!(ask(&gate, &["reload"]).status.success());
+        let changed = gate.audit(count, |line| line["action"] == "files.change");
+        let detail = changed[count - 1]["detail"].as_str().unwrap();
+        assert!(detail.ends_with(end), "{detail}");
+    }
 }

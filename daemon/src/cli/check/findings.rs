@@ -10,8 +10,7 @@ pub(super) struct Findings {
     problems: Vec<Value>,
     decisions: Vec<Value>,
     lines: Vec<String>,
-    /// How many warnings there were, and how many changes that allow more; `--strict` fails on
-    /// these.
+    /// How many warnings there were, and how many changes that may allow more.
     pub(super) warnings: usize,
     pub(super) widenings: usize,
 }
@@ -22,6 +21,11 @@ impl Findings {
             is_json,
             ..Self::default()
         }
+    }
+
+    /// Whether `--strict` makes the exit code 1.
+    pub(super) fn fails_strict(&self) -> bool {
+        self.warnings + self.widenings > 0
     }
 
     /// One line of an answer.

@@ -39,7 +39,7 @@ pub(super) fn read(
             return Ok(None);
         }
     };
-    let (view, remarks) = match review(&files, &documents) {
+    let (served, remarks) = match review(&files, &documents) {
         Ok(reviewed) => reviewed,
         Err(problems) => {
             problems
@@ -81,6 +81,6 @@ pub(super) fn read(
     });
     Ok(Some(Checked {
         policies: policies.chain(files.policies().cloned()).collect(),
-        view: Some(Arc::new(view)),
+        served: Some(served),
     }))
 }

@@ -1,0 +1,265 @@
+//! One side of a comparison: what a node serves, as a JSON document for each part.
+//!
+//! The view says which parts there are, so a grant of a file that a stored one replaces is not
+//! among them. A part's document has every key that was written for it. Where the view has worked a
+//! value out, such as the servers that a grant gets from its sets, that value is used instead.
+
+use crate::{
+    config::{Loaded, PolicyDocument},
+    view::{AdminPerson, DefinedIn, Grant, Server, View},
+};
+use proto::{
+    admin::control::kind_word,
+    control::{Control, Kind},
+    doc,
+    grant::{TokenHash, is_imported},
+    id::GrantId,
+    time::rfc3339,
+};
+use serde_json::{Map, Value, json};
+use std::{collections::BTreeMap, sync::Arc};
+
+/// The sections of a configuration whose content is compared as the view has it.
+const IN_VIEW: [&str; 5] = [
+    "grants",
+    "grants_files",
+    "policies",
+    "baseline",
+    "admin.people",
+];
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Part {
+    Grant,
+    Access,
+    Server,
+    /// An entry of `admin.people`.
+    Person,
+    /// All other keys of the configuration. This part has no name.
+    Settings,
+}
+
+impl Part {
+    pub(super) fn of(kind: Kind) -> Option<Self> {
+        match kind {
+            Kind::Grant => Some(Self::Grant),
+            Kind::Access => Some(Self::Access),
+            Kind::Server => Some(Self::Server),
+            Kind::Policy | Kind::Stop => None,
+        }
+    }
+
+    pub(super) fn subject(self, name: &str) -> String {
+        match self {
+            Self::Grant => format!("grant {name}"),
+            Self::Access => format!("{} {name}", kind_word(Kind::Access)),
+            Self::Server => format!("server {name}"),
+            Self::Person => format!("person {name}"),
+            Self::Settings => "configuration".to_owned(),
+        }
+    }
+}
+
+/// A view, with the documents that it was built from.
+pub(crate) struct Configuration {
+    pub(crate) view: Arc<View>,
+    /// The policies of the files.
+    pub(super) policies: BTreeMap<String, Arc<PolicyDocument>>,
+    /// The view's entries for each grant, one for each token.
+    grants: BTreeMap<GrantId, Vec<(TokenHash, Arc<Grant>)>>,
+    stored: Control,
+    /// The sections `servers` and `access` of the files, and the rest of them.
+    servers: Value,
+    access: Value,
+    settings: Value,
+}
+
+impl Configuration {
+    /// `view` was built from `files` and `stored`.
+    pub(crate) fn new(view: Arc<View>, files: &Loaded, stored: Control) -> Self {
+        let mut settings = json!(files.typed());
+        // Both places of this key mean the same.
+        if let Some(data_dir) = take(&mut settings, "data_dir") {
+            settings["cluster"]["data_dir"] = data_dir;
+        }
+        let policies = files.policies().map(|own| (own.name.clone(), own.clone()));
+        let whole = Self {
+            policies: policies.collect(),
+            stored,
+            servers: take(&mut settings, "servers").unwrap_or_default(),
+            access: take(&mut settings, "access").unwrap_or_default(),
+            settings,
+            ..Self::of_view(view)
+        };
+        whole.without(IN_VIEW)
+    }
+
+    /// A view whose documents are not known.
+    pub(crate) fn of_view(view: Arc<View>) -> Self {
+        let mut grants = BTreeMap::<_, Vec<_>>::new();
+        for (token, grant) in &view.grants {
+            let entries = grants.entry(grant.id.clone()).or_default();
+            entries.push((*token, grant.clone()));
+        }
+        Self {
+            view,
+            policies: BTreeMap::new(),
+            grants,
+            stored: Control::default(),
+            servers: Value::Null,
+            access: Value::Null,
+            settings: Value::Null,
+        }
+    }
+
+    /// Leaves out these settings, such as `bounds.counters`.
+    pub(crate) fn without<'k>(mut self, keys: impl IntoIterator<Item = &'k str>) -> Self {
+        for key in keys {
+            take(&mut self.settings, key);
+        }
+        self
+    }
+
+    pub(super) fn parts(&self) -> impl Iterator<Item = (Part, &str)> {
+        let grants = self.grants.keys().map(|id| (Part::Grant, &**id));
+        let sets = self.access.as_object().into_iter().flat_map(Map::keys);
+        let sets = sets.chain(self.stored.iter(Kind::Access).map(|set| &set.name));
+        let servers = self.view.servers.keys();
+        let people = self.view.admin_people.iter();
+        grants
+            .chain(sets.map(|name| (Part::Access, name.as_str())))
+            .chain(servers.map(|name| (Part::Server, &**name)))
+            .chain(people.map(|person| (Part::Person, &*person.name)))
+            .chain([(Part::Settings, "")])
+    }
+
+    /// Documents are made one at a time, because each of many grants can have many servers.
+    pub(super) fn document(&self, part: Part, name: &str) -> Option<Value> {
+        match part {
+            Part::Grant => self.grant(self.grants.get(name)?),
+            Part::Access => {
+                let in_file = self.access.get(name).cloned();
+                in_file.or_else(|| self.stored(Kind::Access, name))
+            }
+            Part::Server => Some(self.server(self.view.servers.get(name)?)),
+            Part::Person => {
+                let mut people = self.view.admin_people.iter();
+                people.find(|own| *own.name == *name).map(person)
+            }
+            Part::Settings => Some(self.settings.clone()),
+        }
+    }
+
+    fn stored(&self, kind: Kind, name: &str) -> Option<Value> {
+        let body = self.stored.get(kind, name)?.body.as_deref();
+        body.map(stored_document)
+    }
+
+    fn grant(&self, entries: &[(TokenHash, Arc<Grant>)]) -> Option<Value> {
+        // Where the files and the cluster both have the id, the entry that admits calls counts.
+        let all = entries.iter().map(|(_, grant)| &**grant);
+        let grant = all.min_by_key(|own| (own.revoked, own.barred, own.former, own.origin))?;
+        // Every field is named, so that a new one does not compile until it is compared.
+        let Grant {
+            id,
+            who,
+            client: _,
+            expires_ms,
+            revoked,
+            barred,
+            origin,
+            unresolved,
+            servers,
+            label,
+            former: _,
+            copy_of: _,
+        } = grant;
+        let usable = servers.iter().filter(|_| !revoked && !barred);
+        let policies = usable.map(|(server, binding)| {
+            let policy = binding.policy.as_ref().map(|policy| &*policy.name);
+            (server.to_string(), json!(policy))
+        });
+        let mut served = json!({
+            "client": grant.client_name(),
+            "imported": *origin == DefinedIn::File && is_imported(label.as_deref()),
+            "revoked": revoked,
+            "unusable": barred,
+            "expires": null,
+        });
+        served["servers"] = Value::from_iter(policies);
+        if let Some(who) = who {
+            served["who"] = who.to_value();
+            served["expires"] = json!(expires_ms.map(rfc3339));
+            served["unusable_servers"] = unresolved.iter().map(|name| &**name).collect();
+        } else {
+            served["tokens"] = (entries.iter())
+                .filter(|(_, own)| (own.revoked, own.barred) == (*revoked, *barred))
+                .map(|(token, own)| (token.to_string(), json!(own.expires_ms.map(rfc3339))))
+                .collect();
+        }
+        let written = match origin {
+            DefinedIn::File => None,
+            DefinedIn::Cluster => self.stored(Kind::Grant, id),
+        };
+        Some(merged(written.into_iter().chain([served])))
+    }
+
+    fn server(&self, server: &Server) -> Value {
+        let written = match server.origin {
+            DefinedIn::File => self.servers.get(&*server.name).cloned(),
+            DefinedIn::Cluster => self.stored(Kind::Server, &server.name),
+        };
+        let served = json!({
+            "pin": server.rules.pin,
+            "state": server.state,
+            "roots": if server.roots { "client" } else { "none" },
+            "extra_methods": server.extra_methods,
+        });
+        merged(written.into_iter().chain([served]))
+    }
+}
+
+fn person(entry: &AdminPerson) -> Value {
+    let AdminPerson {
+        name: _,
+        role,
+        token,
+        certificate,
+        who,
+    } = entry;
+    json!({
+        "role": role,
+        "token_sha256": token.map(|hash| hash.to_string()),
+        "certificate_sha256": certificate.map(|hash| hash.to_string()),
+        "who": who.as_ref().map(|who| who.to_value()),
+    })
+}
+
+/// A stored document without its tokens, which `apply` keeps and a view has already. One that
+/// cannot be read has no keys, so every key of its successor is a difference.
+pub(super) fn stored_document(body: &[u8]) -> Value {
+    let as_yaml = || doc::from_node(&doc::parse(&doc::decode(body).ok()?).ok()?).ok();
+    let read: Option<Value> = serde_json::from_slice(body).ok().or_else(as_yaml);
+    let without_tokens = json!({ "token_sha256": null, "former_tokens": null });
+    merged(read.into_iter().chain([without_tokens]))
+}
+
+/// The keys that have a value, in lower case as they are read. A later document's value wins.
+fn merged(documents: impl Iterator<Item = Value>) -> Value {
+    let mut all = Map::new();
+    for document in documents {
+        if let Value::Object(keys) = document {
+            all.extend(keys.into_iter().map(|(key, own)| (key.to_lowercase(), own)));
+        }
+    }
+    all.retain(|_, value| !value.is_null());
+    Value::Object(all)
+}
+
+/// Removes the value at a path with dots.
+fn take(document: &mut Value, path: &str) -> Option<Value> {
+    match path.split_once('.') {
+        Some((key, rest)) => take(document.get_mut(key)?, rest),
+        None => document.as_object_mut()?.remove(path),
+    }
+}

@@ -1,0 +1,215 @@
+//! What is known about the effects of changes. A change that no rule here covers may allow more.
+
+use super::{
+    Difference,
+    Effect::{self, AllowsMore, Harmless, MayAllowMore},
+    configuration::Part,
+    keys::{self, ChangedKey},
+};
+use crate::view::View;
+use proto::{admin::people::AdminRole, identity::Who, time::parse_rfc3339};
+use serde::Deserialize;
+use serde_json::{Value, json};
+use std::collections::BTreeSet;
+
+/// These keys have no part in any decision, so their changes are not reported.
+fn is_without_effect(part: Part, path: &[&str]) -> bool {
+    matches!(
+        (part, path),
+        (Part::Grant, ["label"]) | (Part::Settings, ["log" | "runtimes", ..])
+    )
+}
+
+/// What is known besides the two documents.
+pub(super) enum Context<'v> {
+    /// The documents say what one node serves, so changes are described by their meaning.
+    Served {
+        /// The servers that any grant for people has after the change.
+        open_to_people: BTreeSet<&'v str>,
+    },
+    /// Each node combines stored documents with its own files, so changes are described by key.
+    Stored,
+}
+
+impl<'v> Context<'v> {
+    pub(super) fn of(view: &'v View) -> Self {
+        let grants = view.grants_of_people().filter(|grant| !grant.revoked);
+        let servers = grants.flat_map(|grant| grant.servers.keys());
+        Self::Served {
+            open_to_people: servers.map(|name| &**name).collect(),
+        }
+    }
+
+    fn is_served(&self) -> bool {
+        matches!(self, Self::Served { .. })
+    }
+
+    /// Whether the callers of a grant that has lost a server may reach it in another way.
+    fn may_reach(&self, grant: &Value, server: &str) -> bool {
+        match self {
+            Self::Served { open_to_people } => {
+                has_who(grant) && grant["revoked"] != true && open_to_people.contains(server)
+            }
+            Self::Stored => has_who(grant) || !grant["access"].is_null(),
+        }
+    }
+}
+
+/// The differences between two documents of a part. `None` stands for a part that is not there.
+pub(super) fn differences(
+    context: &Context<'_>,
+    part: Part,
+    was: Option<Value>,
+    is: Option<Value>,
+) -> Vec<Difference> {
+    let one = |effect, what: &str| vec![Difference::new(effect, what)];
+    let by_key = |was: &Value, is: &Value| of_keys(context, part, was, is);
+    let is_served = context.is_served();
+    match (part, was, is) {
+        // `apply` changes a revoked grant only to revoke more people.
+        (Part::Grant, _, Some(is)) if !is_served && is["revoked"] == true => Vec::new(),
+        (_, Some(was), Some(is)) => by_key(&was, &is),
+
+        (Part::Grant, None, Some(is)) if is_served => {
+            let whom = people(&is).map(|whom| Difference::new(Harmless, &whom));
+            let gains = by_key(&emptied(&is, "access"), &is);
+            whom.into_iter().chain(gains).collect()
+        }
+        (Part::Grant, None, Some(is)) if has_who(&is) => by_key(&json!({}), &is),
+        // Nobody knows a token of a grant that `apply` creates.
+        (Part::Grant, None, Some(_)) => Vec::new(),
+        (Part::Server, None, Some(_)) => {
+            let what = "each access set whose patterns match its name now covers it";
+            let mut all = one(MayAllowMore, what);
+            all.extend(is_served.then(|| Difference::new(Harmless, "is new")));
+            all
+        }
+        (Part::Person, None, Some(is)) => {
+            let role = is["role"].as_str().unwrap_or_default();
+            one(AllowsMore, &format!("comes with the role {role}"))
+        }
+        (_, None, Some(_)) => one(MayAllowMore, "is new"),
+
+        (Part::Grant, Some(was), None) if is_served => by_key(&was, &emptied(&was, "who")),
+        (Part::Grant, Some(was), None) if has_who(&was) => one(
+            MayAllowMore,
+            "its people pass on to the next grant that matches them",
+        ),
+        (Part::Person, Some(was), None) if has_who(&was) => one(
+            MayAllowMore,
+            "is removed, and its accounts pass on to the next entry that matches them",
+        ),
+        (_, Some(_), None) if is_served => one(Harmless, "is removed"),
+        (_, _, None) => Vec::new(),
+    }
+}
+
+/// A grant without its servers and this key stands for one that is not there.
+fn emptied(grant: &Value, key: &str) -> Value {
+    let mut keys = grant.as_object().cloned().unwrap_or_default();
+    keys.insert("servers".to_owned(), json!({}));
+    keys.remove(key);
+    Value::Object(keys)
+}
+
+fn of_keys(context: &Context<'_>, part: Part, old: &Value, new: &Value) -> Vec<Difference> {
+    let mut all = Vec::new();
+    for key in keys::changed(part, old, new) {
+        if is_without_effect(part, &key.path) {
+            continue;
+        }
+        all.push(match meaning(context, part, [old, new], &key) {
+            Some((effect, meaning)) if context.is_served() => Difference::new(effect, &meaning),
+            Some((Harmless, _)) => Difference::new(Harmless, &key.sentence),
+            Some(_) | None => Difference::new(MayAllowMore, &key.sentence),
+        });
+    }
+    // Several keys can have one meaning, such as the claims of `who`.
+    let mut said = BTreeSet::new();
+    all.retain(|difference| said.insert(difference.sentence.clone()));
+    all
+}
+
+/// The effect of a changed key and its description, if a rule knows them.
+fn meaning(
+    context: &Context<'_>,
+    part: Part,
+    [old, new]: [&Value; 2],
+    key: &ChangedKey<'_>,
+) -> Option<(Effect, String)> {
+    let [was, is] = [key.was, key.is].map(|value| value.and_then(Value::as_str));
+    // People whom a grant no longer admits may pass on to another one, and tokens cannot.
+    let is_for_people = has_who(old) || has_who(new);
+    Some(match (part, &key.path[..]) {
+        (Part::Grant, ["servers", server]) => match (was, is) {
+            (Some(was), Some(is)) => (
+                MayAllowMore,
+                format!("the policy at {server}: {was} → {is}"),
+            ),
+            (None, Some(is)) => (
+                AllowsMore,
+                format!("gains the server {server} with the policy {is}"),
+            ),
+            _ if key.was.is_none() => return None,
+            _ if context.may_reach(new, server) => (
+                MayAllowMore,
+                format!("loses the server {server}, where its people pass on to another grant"),
+            ),
+            _ => (Harmless, format!("loses the server {server}")),
+        },
+        (Part::Grant, ["who" | "revoked", ..]) if is_for_people => {
+            let [before, after] =
+                [old, new].map(|own| people(own).unwrap_or("names nobody".into()));
+            (MayAllowMore, format!("{before} → {after}"))
+        }
+        (Part::Grant, [state @ ("revoked" | "unusable")])
+            if !is_for_people && new[*state] == true =>
+        {
+            (Harmless, format!("is {state}"))
+        }
+        (Part::Grant, ["tokens", _]) if key.is.is_none() => (Harmless, "loses a token".into()),
+        (Part::Grant, [name, ..]) if !is_for_people && new["revoked"] == true => {
+            (Harmless, format!("`{name}` changes"))
+        }
+        (Part::Grant, ["tokens", _]) if key.was.is_none() => {
+            (AllowsMore, "takes another token".into())
+        }
+        (Part::Grant, ["tokens", _] | ["expires"]) => {
+            let end_ms = |end: Option<&str>| end.map_or(Ok(u64::MAX), parse_rfc3339).ok();
+            let widens = is_for_people || end_ms(is)? > end_ms(was)?;
+            let effect = if widens { MayAllowMore } else { Harmless };
+            let [before, after] = [was, is].map(|end| end.unwrap_or("never"));
+            (effect, format!("expires {before} → {after}"))
+        }
+        (Part::Server, ["pin"]) => (
+            MayAllowMore,
+            format!("`pin`, from {} to {}, changes", was?, is?),
+        ),
+        (Part::Person, ["role"]) => {
+            let [before, after] = [key.was?, key.is?].map(|own| AdminRole::deserialize(own).ok());
+            let effect = if before? < after? {
+                AllowsMore
+            } else {
+                Harmless
+            };
+            (effect, format!("the role {} → {}", was?, is?))
+        }
+        (Part::Person, ["token_sha256" | "certificate_sha256" | "who", ..]) => (
+            MayAllowMore,
+            "has another token, certificate or `who`".into(),
+        ),
+        _ => return None,
+    })
+}
+
+fn has_who(document: &Value) -> bool {
+    !document["who"].is_null()
+}
+
+/// Whom a grant for people admits or revokes.
+fn people(grant: &Value) -> Option<String> {
+    let who = Who::read(grant.get("who")?).ok()?;
+    let is_revoked = grant["revoked"] == true;
+    let verb = if is_revoked { "revokes" } else { "is for" };
+    Some(format!("{verb} {who}"))
+}

@@ -1,0 +1,81 @@
+use super::*;
+use crate::{config, hash::hash_token};
+use serde_json::{Value, json};
+use std::path::Path;
+
+fn configuration(edit: impl Fn(&mut Value)) -> Configuration {
+    let mut document = json!({
+        "auth": { "issuer": "https://id.example.com", "url": "https://gate.example.com" },
+        "servers": { "s": { "url": "https://s.example.com" }, "t": { "command": "cat" } },
+        "policies": { "p": { "inline": { "version": "1", "default": "deny" } } },
+        "grants": [{
+            "id": "g",
+            "token_sha256": hash_token(b"g").to_string(),
+            "servers": { "s": "p", "t": "p" },
+        }],
+    });
+    edit(&mut document);
+    let files = config::load_for_review(Path::new("-"), &document.to_string()).unwrap();
+    Configuration::new(files.view.clone(), &files, Control::default())
+}
+
+fn after(edit: impl Fn(&mut Value)) -> Vec<String> {
+    let found = compare_with_policies(&configuration(|_| {}), &configuration(edit));
+    sentences(&found, usize::MAX)
+}
+
+#[test]
+fn what_only_takes_access_from_a_token_is_harmless() {
+    assert_eq!(
+        after(|new| {
+            new["log"]["level"] = json!("debug");
+            new["grants"][0]["label"] = json!("Nightly");
+            new["grants"][0]["revoked"] = json!(true);
+        }),
+        [
+            "grant g: is revoked",
+            "grant g: loses the server s",
+            "grant g: loses the server t"
+        ]
+    );
+}
+
+#[test]
+fn a_grant_that_goes_from_a_token_to_people_may_allow_more() {
+    let grant = json!({ "id": "g", "who": { "groups": "x" }, "servers": { "s": "p", "t": "p" } });
+    let said = after(|new| new["grants"][0] = grant.clone());
+    let expected = "grant g: may allow more: names nobody → is for groups=x";
+    assert!(said.iter().any(|line| line == expected), "{said:?}");
+}
+
+#[test]
+fn a_new_text_of_a_policy_has_the_effect_of_its_rules() {
+    assert_eq!(
+        after(|new| new["policies"]["p"]["inline"]["default"] = json!("allow")),
+        ["policy p: has a new text, which may allow more"]
+    );
+    assert_eq!(
+        after(|new| new["policies"]["p"]["inline"]["hide"] = json!(["x"])),
+        ["policy p: has a new text"]
+    );
+}
+
+#[test]
+fn a_key_that_no_rule_knows_may_allow_more_and_keeps_its_value_to_itself() {
+    for kind in [Kind::Grant, Kind::Access, Kind::Server] {
+        assert_eq!(
+            of_stored_document(kind, Some(b"later: one"), Some(br#"{"Later":"two"}"#)),
+            [Difference::new(Effect::MayAllowMore, "`later` changes")]
+        );
+    }
+}
+
+#[test]
+fn a_stored_grant_that_loses_a_server_may_get_it_from_a_set() {
+    for (access, effect) in [("null", Effect::Harmless), ("all", Effect::MayAllowMore)] {
+        let [old, new] = ["s: p", ""].map(|own| format!("access: {access}\nservers: {{ {own} }}"));
+        let found = of_stored_document(Kind::Grant, Some(old.as_bytes()), Some(new.as_bytes()));
+        let what = r#"`servers.s` changes from "p" to nothing"#;
+        assert_eq!(found, [Difference::new(effect, what)]);
+    }
+}
