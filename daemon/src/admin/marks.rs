@@ -4,16 +4,19 @@ use super::{
     AdminError, AdminState, Caller,
     operate::{ChangeError, ChangeResult, audited},
 };
+use crate::view::View;
 use http::StatusCode;
 use proto::admin::marks::{ClearMarks, GetMarks, MarkList};
+use std::collections::BTreeSet;
 
 pub(super) async fn list(state: &AdminState, request: GetMarks) -> Result<MarkList, AdminError> {
     let last_ms = last_ms(state);
-    let listed = state
-        .marks
-        .store
-        .list(request.caller.as_deref(), last_ms)
-        .await;
+    let view = state.views.load();
+    let names = request
+        .caller
+        .as_deref()
+        .map(|name| sharing(view.as_deref(), name));
+    let listed = state.marks.store.list_among(names.as_ref(), last_ms).await;
     listed.map_err(|why| {
         (
             StatusCode::SERVICE_UNAVAILABLE,
@@ -28,6 +31,11 @@ pub(super) async fn clear(
     caller: &Caller,
     request: ClearMarks,
 ) -> Result<MarkList, AdminError> {
+    let view = state.views.load();
+    let names = request
+        .caller
+        .as_deref()
+        .map(|name| sharing(view.as_deref(), name));
     let change = async {
         if request.all == request.caller.is_some() {
             return Err(ChangeError::refused((
@@ -38,7 +46,7 @@ pub(super) async fn clear(
         match state
             .marks
             .store
-            .clear_named(request.caller.as_deref(), last_ms(state))
+            .clear_among(names.as_ref(), last_ms(state))
             .await
         {
             Ok(Some(left)) => Ok(ChangeResult::plain(left)),
@@ -63,6 +71,31 @@ pub(super) async fn clear(
         change,
     )
     .await
+}
+
+/// A caller's name. That of a client, or of one of its grants, stands for the client and them all.
+fn sharing<'a>(view: Option<&'a View>, name: &'a str) -> BTreeSet<&'a str> {
+    let grants = || view.into_iter().flat_map(|view| view.grants.values());
+    let named = grants().filter(|grant| {
+        [
+            Some(&*grant.id),
+            grant.client.as_deref(),
+            grant.client_name(),
+        ]
+        .contains(&Some(name))
+    });
+    let clients = BTreeSet::from_iter(named.filter_map(|grant| grant.client.as_deref()));
+    let sharers = grants().filter(|grant| {
+        grant
+            .client
+            .as_deref()
+            .is_some_and(|own| clients.contains(own))
+    });
+    sharers
+        .map(|grant| &*grant.id)
+        .chain(clients.iter().copied())
+        .chain([name])
+        .collect()
 }
 
 /// For how long after a restore any policy takes every caller for marked.

@@ -143,9 +143,7 @@ fn list(all: &Approvals, closed: bool) -> String {
         [
             approval.id.clone(),
             state(approval),
-            (approval.person.as_ref().or(approval.client.as_ref()))
-                .unwrap_or(&approval.grant)
-                .clone(),
+            approval.asker(),
             format!("{}/{}", approval.server, approval.tool),
             approval.until.clone(),
             approval.message.clone(),

@@ -42,7 +42,7 @@ enum Command {
     },
     /// Clear a caller's marks on every node. Do this only once its agent has forgotten what it read
     Clear {
-        /// A grant's id or a person's subject
+        /// A grant's id, a client's name or a person's subject
         #[arg(required_unless_present_any = ["all", "wrap"])]
         caller: Option<String>,
         /// Clear everybody's marks, and end the time after a restore in which everybody counts as marked
@@ -127,7 +127,7 @@ fn text(list: &MarkList) -> String {
     }
     let rows = list.marks.iter().map(|mark| {
         vec![
-            mark.who.clone(),
+            mark.title(),
             mark.mark.clone(),
             match &*mark.mark {
                 PRESUMED => "a restore".to_owned(),

@@ -91,7 +91,7 @@ async fn closed(visit: Visit) -> Reply {
             tr id={ "approval-" (approval.id) } {
                 td { a.name href=(url(&visit, &approval.id)) { (ui::text(&approval.tool)) } span.muted.wide { " on " (ui::text(&approval.server)) } }
                 td { (state(approval)) }
-                td.wide { (ui::text(asker(approval))) }
+                td.wide { (ui::text(&asker(approval))) }
                 td.wide { @if let Some(answer) = approval.answers.last() { (ui::text(&answer.by)) } }
                 td.num.muted { (relative_text(&approval.asked)) }
             }
@@ -170,7 +170,7 @@ fn card(visit: &Visit, approval: &Approval, note: &str, problems: &Problems) -> 
         article.card.approval id={ "approval-" (id) } {
             header {
                 h2 {
-                    (ui::text(asker(approval))) (if is_open { " wants" } else { " wanted" }) " to call " (ui::text(&approval.tool))
+                    (ui::text(&asker(approval))) (if is_open { " wants" } else { " wanted" }) " to call " (ui::text(&approval.tool))
                     @if has_pages(visit, approval) { " on " (ui::text(&approval.server)) }
                 }
                 span.muted.small {
@@ -212,10 +212,9 @@ fn card(visit: &Visit, approval: &Approval, note: &str, problems: &Problems) -> 
     }
 }
 
-fn asker(approval: &Approval) -> &str {
-    let named = approval.person.as_ref().or(approval.client.as_ref());
-    match named.unwrap_or(&approval.grant) {
-        name if name == crate::wrap::NAME => "An agent",
+fn asker(approval: &Approval) -> String {
+    match approval.asker() {
+        name if name == crate::wrap::NAME => "An agent".to_owned(),
         name => name,
     }
 }

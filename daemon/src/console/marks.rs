@@ -81,7 +81,7 @@ fn row(visit: &Visit, mark: &MarkOfCaller) -> Markup {
     let id = fingerprint(&format!("{} {}", mark.caller, mark.mark));
     html! {
         tr id={ "mark-" (id) } {
-            td { b { (ui::text(&mark.who)) } }
+            td { b { (ui::text(&mark.title())) } }
             td { (ui::badge(Tone::Warn, &mark.mark)) }
             @if mark.mark == proto::marks::PRESUMED {
                 td { "A restore. This stands for every mark, since the backup lacks the later ones." }

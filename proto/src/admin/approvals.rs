@@ -183,3 +183,14 @@ impl GetApprovals {
         }
     }
 }
+
+impl Approval {
+    /// Its caller in a table: the person, or the grant beside its client.
+    pub fn asker(&self) -> String {
+        match (&self.person, &self.client) {
+            (Some(person), _) => person.clone(),
+            (None, Some(client)) => format!("{client} ({})", self.grant),
+            (None, None) => self.grant.clone(),
+        }
+    }
+}

@@ -45,3 +45,15 @@ pub struct MarkOfCaller {
     /// When it ends unless the caller makes another call, RFC 3339.
     pub until: String,
 }
+
+impl MarkOfCaller {
+    /// Its caller in a table: a grant of a client stands beside that client.
+    pub fn title(&self) -> String {
+        // The keys of clients and of people have characters that no grant's id has.
+        if self.caller == self.who || self.caller.contains([' ', '/']) {
+            self.who.clone()
+        } else {
+            format!("{} ({})", self.who, self.caller)
+        }
+    }
+}

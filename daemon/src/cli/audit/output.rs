@@ -210,14 +210,15 @@ impl Output {
         };
         let time = Timestamp::from_millisecond(entry.unix_ms as i64).unwrap_or_default();
         let time = self.zone.to_datetime(time).strftime("%F %T").to_string();
-        let who = match (entry.person, entry.grant) {
+        let who = match (entry.person, entry.grant.clone()) {
             (Some(person), Some(grant)) => Some(format!("{person} ({grant})")),
             (person, grant) => person.or(grant).or(entry.by).or(entry.source),
         };
         let named = |field: &str| fields.get(field).and_then(Value::as_str);
         let who = named("client").map_or(who, |client| {
             let project = named("project").and_then(|path| path.rsplit('/').next());
-            Some(project.map_or(client.to_owned(), |project| format!("{client} ({project})")))
+            let own = project.or(entry.grant.as_deref());
+            Some(own.map_or(client.to_owned(), |own| format!("{client} ({own})")))
         });
         let count = entry
             .suppressed

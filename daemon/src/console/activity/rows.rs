@@ -82,9 +82,18 @@ pub(super) fn show(visit: &Visit, lines: &[AuditLine]) -> Markup {
 }
 
 fn row(visit: &Visit, line: &AuditLine) -> Markup {
+    // A protected server has a project, and no grant that its user knows.
+    let grant = line
+        .grant
+        .as_deref()
+        .filter(|_| other(line, "project").is_none());
+    let of_client = other(line, "client")
+        .zip(grant)
+        .map(|(client, grant)| format!("{client} ({grant})"));
     let who = line
         .person
         .as_deref()
+        .or(of_client.as_deref())
         .or(other(line, "client"))
         .or(line.grant.as_deref())
         .or(other(line, "by"))

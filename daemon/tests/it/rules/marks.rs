@@ -76,3 +76,36 @@ fn the_result_of_a_task_marks_a_caller_who_has_paused() {
     );
     assert!(done(&gate, "marks").contains("s/list_customers"));
 }
+
+#[test]
+fn marks_follow_their_grants_through_every_change_of_client() {
+    let server = upstream();
+    let tokens = [new_token(), new_token(), new_token()];
+    let files = |clients: [Option<&str>; 3]| {
+        let grants = Vec::from_iter((0..3).map(|n| {
+            json!({ "id": format!("g{n}"), "client": clients[n], "token_sha256": tokens[n].sha256, "servers": { "s": "p" } })
+        }));
+        let tools = json!({ "list_customers": { "marks": ["m"] }, "echo": { "approve": [{ "after": ["m"] }] } });
+        format!(
+            "servers: {}\npolicies: {}\ngrants: {}\napprovals: {{ hold: 0s }}\n",
+            json!({ "s": { "url": server.url() } }),
+            json!({ "p": { "inline": { "version": "1", "default": "allow", "tools": tools } } }),
+            json!(grants)
+        )
+    };
+    let gate = Gate::start(&files([Some("Editor"), Some("Editor "), None]));
+    let call = |token, tool| gate.client("s", token).call(tool, json!({})).denial();
+    let marked = || tokens.each_ref().map(|token| call(token, "echo").is_some());
+    assert_eq!(call(&tokens[0], "list_customers"), None);
+    for (clients, expected) in [
+        ([Some("Other"), None, None], [true, true, false]),
+        ([None, Some("New"), Some("New")], [true; 3]),
+    ] {
+        gate.rewrite(&files(clients));
+        done(&gate, "reload");
+        assert_eq!(marked(), expected, "{clients:?}");
+    }
+    assert!(done(&gate, "approvals").contains("New (g2)"));
+    done(&gate, "marks clear g2");
+    assert_eq!(marked(), [true, false, false]);
+}

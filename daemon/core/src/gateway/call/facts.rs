@@ -23,7 +23,6 @@ use http::Method;
 use proto::{
     http1::FieldName,
     id::RequestId,
-    marks::Query,
     mcp::{Capabilities, DefinitionKind, bridge},
     scan::{self, Body, Object, Sender},
 };
@@ -49,13 +48,10 @@ pub async fn learn(
     match fact {
         NeededFact::NewView => {}
         NeededFact::Marks => {
-            facts.marks = Some(
-                shared
-                    .marks
-                    .store
-                    .read(Query::Of(caller.mark_owner().to_string()))
-                    .await,
-            )
+            let owners = shared
+                .marks
+                .owners(&context.view, &caller.grant, caller.mark_owner());
+            facts.marks = Some(shared.marks.read(&owners).await);
         }
         NeededFact::Pins => facts.pins = Some(shared.pins.confirm(&caller.server).await),
         NeededFact::StoredPins(kind) => {

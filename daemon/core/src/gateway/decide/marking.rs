@@ -8,7 +8,7 @@ use crate::{
         state::SharedState,
     },
     servers::sessions::Session,
-    state::marks::{Reporting, Working},
+    state::marks::{MarkOwners, Reporting, Working},
 };
 use proto::{
     admit::{named_tasks, target_of},
@@ -31,10 +31,19 @@ pub(super) const ONLY_PRESUMED: &str = "The caller only counts as marked because
 pub fn note_activity(shared: &SharedState, context: &RequestContext) -> Option<Denial<'static>> {
     let view = &context.view;
     let caller = &context.caller;
-    let is_covered = !view.rules.has_marks
-        || (shared.marks).note_work(caller.mark_owner(), context.now, view.revision, || {
+    if !view.rules.has_marks {
+        return None;
+    }
+    let mut is_covered = true;
+    for owner in shared
+        .marks
+        .owners(view, &caller.grant, caller.mark_owner())
+        .iter()
+    {
+        is_covered &= (shared.marks).note_work(owner, context.now, view.revision, || {
             reporting(view, caller)
         });
+    }
     (!is_covered).then(|| unreachable(UNREPORTED.to_owned()))
 }
 
@@ -101,7 +110,7 @@ impl Checks<'_> {
         Ok(Some(
             self.shared
                 .marks
-                .begin_work(caller.mark_owner(), given)
+                .begin_work_of_all(&self.mark_owners(), given)
                 .into(),
         ))
     }
@@ -143,10 +152,17 @@ impl Checks<'_> {
         *working = Some(
             self.shared
                 .marks
-                .begin_work(self.context.caller.mark_owner(), given)
+                .begin_work_of_all(&self.mark_owners(), given)
                 .into(),
         );
         Ok(())
+    }
+
+    fn mark_owners(&self) -> MarkOwners<'_> {
+        let caller = &self.context.caller;
+        self.shared
+            .marks
+            .owners(self.view, &caller.grant, caller.mark_owner())
     }
 
     /// `target` is recorded in the place of the request's own.
@@ -183,7 +199,7 @@ impl Checks<'_> {
             ms.max(other.uses.marks_last_ms)
         });
         if let Err(why) = (self.shared.marks)
-            .set(caller.mark_owner(), names, last_ms, || call.clone())
+            .set_all(&self.mark_owners(), names, last_ms, &call)
             .await
         {
             let denial = unreachable(format!(

@@ -4,19 +4,23 @@
 //! which marks it has just set, and in `reports`, when it last reported that a caller makes calls.
 
 mod reports;
+mod sharers;
 mod store;
 
 pub use reports::{Reporting, Working};
+pub use sharers::MarkOwners;
 pub use store::MarkStore;
 
 use crate::base::clock;
 use dashmap::DashMap;
+use futures_util::future::try_join_all;
 use proto::{
     id::GrantId,
-    marks::{Change, FRESH_MS, MarkingCall, report_interval_ms},
+    marks::{Change, FRESH_MS, MarkingCall, Page, Query, report_interval_ms},
     time::Now,
 };
 use reports::Report;
+use std::sync::Arc;
 
 const NS_PER_MS: u64 = 1_000_000;
 
@@ -26,6 +30,8 @@ pub struct CallerMarks {
     /// Until when a mark needs no further write, nanoseconds of the boot clock; by caller, name and duration.
     fresh: DashMap<(GrantId, Box<str>, u64), u64>,
     reports: DashMap<GrantId, Report>,
+    /// The grants with which a grant shares its marks, under the view with this revision.
+    sharers: DashMap<GrantId, (u64, Arc<[GrantId]>)>,
 }
 
 impl CallerMarks {
@@ -34,6 +40,7 @@ impl CallerMarks {
             store,
             fresh: DashMap::new(),
             reports: DashMap::new(),
+            sharers: DashMap::new(),
         }
     }
 
@@ -76,8 +83,43 @@ impl CallerMarks {
         Ok(())
     }
 
+    /// Like [`Self::set`], for all of these owners at once.
+    pub async fn set_all(
+        &self,
+        owners: &MarkOwners<'_>,
+        names: &[&str],
+        last_ms: u64,
+        call: &MarkingCall,
+    ) -> Result<(), String> {
+        let mut writes = Vec::new();
+        for owner in owners.iter() {
+            writes.push(self.set(owner, names, last_ms, || call.clone()));
+        }
+        try_join_all(writes).await.map(drop)
+    }
+
+    /// The marks that any of these owners has, each once.
+    pub async fn read(&self, owners: &MarkOwners<'_>) -> Result<Page, String> {
+        let reads = Vec::from_iter(
+            owners
+                .iter()
+                .map(|owner| self.store.read(Query::Of(owner.to_string()))),
+        );
+        let mut pages = try_join_all(reads).await?.into_iter();
+        let mut all = pages.next().unwrap_or_default();
+        for mut caller in pages.flat_map(|page| page.callers) {
+            caller
+                .marks
+                .retain(|mark| all.marks().all(|known| known.name != mark.name));
+            all.callers.push(caller);
+        }
+        Ok(all)
+    }
+
     pub fn sweep(&self, now: Now) {
         self.fresh.retain(|_, until_ns| now.boot_ns < *until_ns);
         self.reports.retain(|_, report| report.is_needed(now));
+        self.sharers
+            .retain(|grant, _| self.reports.contains_key(grant));
     }
 }

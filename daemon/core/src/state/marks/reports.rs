@@ -3,7 +3,7 @@
 //! A caller's first call in each interval starts a task that reports it. That task goes on for as
 //! long as the caller has a call in flight, or the report has not succeeded.
 
-use super::{CallerMarks, NS_PER_MS, store::NOT_UPGRADED};
+use super::{CallerMarks, MarkOwners, NS_PER_MS, store::NOT_UPGRADED};
 use crate::base::{clock, tasks::spawn};
 use futures_util::future::join_all;
 use proto::{
@@ -56,6 +56,8 @@ pub struct Working {
     caller: GrantId,
     /// The marks that the call has given, for how long, and what is recorded of it.
     given: Option<(Vec<String>, u64, MarkingCall)>,
+    /// The same call under the other owners of its caller's marks.
+    sharers: Vec<Working>,
 }
 
 impl Report {
@@ -133,7 +135,23 @@ impl CallerMarks {
             marks: self.clone(),
             caller: caller.clone(),
             given,
+            sharers: Vec::new(),
         }
+    }
+
+    /// Like [`Self::begin_work`], for all of these owners at once.
+    pub fn begin_work_of_all(
+        self: &Arc<Self>,
+        owners: &MarkOwners<'_>,
+        given: Option<(Vec<String>, u64, MarkingCall)>,
+    ) -> Working {
+        let mut working = self.begin_work(owners.first, given);
+        for sharer in owners.sharers.as_deref().unwrap_or_default() {
+            working
+                .sharers
+                .push(self.begin_work(sharer, working.given.clone()));
+        }
+        working
     }
 
     async fn report(

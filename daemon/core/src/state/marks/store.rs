@@ -12,7 +12,7 @@ use proto::{
     time::rfc3339,
 };
 use serde::{Deserialize, Serialize};
-use std::{io, path::Path, time::Duration};
+use std::{collections::BTreeSet, io, path::Path, time::Duration};
 
 pub(super) const NOT_UPGRADED: &str =
     "the cluster keeps no marks before all of its voters are upgraded";
@@ -79,10 +79,20 @@ impl MarkStore {
         name: Option<&str>,
         last_ms: u64,
     ) -> Result<Option<MarkList>, String> {
+        self.clear_among(name.map(|name| [name].into()).as_ref(), last_ms)
+            .await
+    }
+
+    /// Like [`Self::clear_named`], for the callers with any of these names.
+    pub async fn clear_among(
+        &self,
+        names: Option<&BTreeSet<&str>>,
+        last_ms: u64,
+    ) -> Result<Option<MarkList>, String> {
         let mut callers = vec![None];
-        if name.is_some() {
+        if names.is_some() {
             callers = self
-                .list(name, last_ms)
+                .list_among(names, last_ms)
                 .await?
                 .marks
                 .into_iter()
@@ -95,11 +105,21 @@ impl MarkStore {
         }
         futures_util::future::try_join_all(callers.into_iter().map(|caller| self.clear(caller)))
             .await?;
-        self.list(name, last_ms).await.map(Some)
+        self.list_among(names, last_ms).await.map(Some)
     }
 
     /// The marks of the callers with this id or subject, or of all.
     pub async fn list(&self, name: Option<&str>, last_ms: u64) -> Result<MarkList, String> {
+        self.list_among(name.map(|name| [name].into()).as_ref(), last_ms)
+            .await
+    }
+
+    /// Like [`Self::list`], for the callers with any of these names.
+    pub async fn list_among(
+        &self,
+        names: Option<&BTreeSet<&str>>,
+        last_ms: u64,
+    ) -> Result<MarkList, String> {
         let (mut list, mut after) = (MarkList::default(), String::new());
         while !list.complete && list.marks.len() < LISTED_MAX {
             let page = self.read(Query::After(after)).await?;
@@ -115,9 +135,11 @@ impl MarkStore {
                 .map(|last| last.caller.clone())
                 .unwrap_or_default();
             for MarkedCaller { caller, marks } in page.callers {
-                let named = marks
-                    .into_iter()
-                    .filter(|mark| name.is_none_or(|name| name == caller || name == mark.call.who));
+                let named = marks.into_iter().filter(|mark| {
+                    names.is_none_or(|names| {
+                        names.contains(&*caller) || names.contains(&*mark.call.who)
+                    })
+                });
                 list.marks.extend(named.map(|mark| MarkOfCaller {
                     caller: caller.clone(),
                     who: mark.call.who,
