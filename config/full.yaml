@@ -256,6 +256,8 @@ grants:
     # Only in a stored grant: the hash of a token of the imported grant in a file whose place it takes. Commands write
     # it. Default: none.
     #replaces: sha256:3e2250b7896905a4ebc5f9d945b7fc93ce219d370c632d8d738ffe0938dd78af
+    # Only in a stored grant with `replaces`: it holds without its entry in the file. Commands write it. Default: false.
+    #moved: true
     # `sha256:` and the 64 hexadecimal digits of the token's SHA-256, as `tollgate grant new` prints it; during a
     # rotation a list of at most 8. A grant has this or `who`.
     token_sha256: sha256:3e2250b7896905a4ebc5f9d945b7fc93ce219d370c632d8d738ffe0938dd78af

@@ -117,7 +117,12 @@ impl Handle {
 
     /// Whether the cluster applies [`DETAILS_RULES`].
     pub async fn keeps_details(&self) -> Result<bool, Error> {
-        match self.require_rules(DETAILS_RULES, CALL_TIMEOUT).await {
+        self.has_rules(DETAILS_RULES).await
+    }
+
+    /// Whether the cluster applies this version of the rules, or a later one.
+    pub async fn has_rules(&self, version: u32) -> Result<bool, Error> {
+        match self.require_rules(version, CALL_TIMEOUT).await {
             Err(Error::Member(MemberRefusal::Rules)) => Ok(false),
             required => required.map(|()| true),
         }

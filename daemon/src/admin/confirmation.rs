@@ -94,6 +94,7 @@ pub(super) async fn wait(
         .find(|grant| grant.revoked && *grant.id == *request.grant);
     let who = revocation.and_then(|grant| grant.who.as_ref());
     Ok(Activated {
+        entries: Some(super::imported::live_entries(state, &request.grant)),
         remarks: who
             .map(|who| remarks(state, &view, who))
             .unwrap_or_default(),

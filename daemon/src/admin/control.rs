@@ -6,6 +6,7 @@ use super::{
     confirmation::{confirm, warn_of_running_calls},
     error::{AdminError, bad},
     guard::Caller,
+    imported,
     operate::{ChangeError, ChangeResult, audited},
     quorum,
 };
@@ -80,7 +81,14 @@ pub(super) async fn delete(
     }
     let writer = writer(state, caller);
     let before = state.views.load();
-    let change = writer.delete(kind, name, request.if_version);
+    let change = async {
+        if kind == Kind::Grant {
+            // This node may not know yet that the grant is stored.
+            writer.must_exist(kind, name).await?;
+            imported::check_delete(state, name).await?;
+        }
+        writer.delete(kind, name, request.if_version).await
+    };
     let mut deleted = written(state, caller, (action, kind, name), change).await?;
     if kind == Kind::Server {
         deleted
@@ -173,10 +181,10 @@ pub(super) async fn revoke(
     // Not checked first: a revocation only removes rights, whatever else is wrong with the grant.
     let change = writer.edit_grant(&request.name, false, edit::revoke);
     let target = ("grant.revoke", Kind::Grant, &*request.name);
-    let written = written(state, caller, target, change).await?;
     if request.skip_confirmation {
-        return Ok(written);
+        return written_here(state, caller, target, change).await;
     }
+    let written = written(state, caller, target, change).await?;
     Ok(confirm(state, &request.name, written).await)
 }
 
@@ -209,12 +217,28 @@ pub(super) fn writer<'p>(state: &'p AdminState, caller: &Caller) -> Writer<'p> {
         cluster: &state.cluster,
         manager: &state.manager,
         views: &state.views,
+        reloads: &state.reload_state,
         by,
     }
 }
 
-/// Carries out a change of a resource and records it as this action.
+/// Like [`written_here`], and names the other nodes whose files still have a changed grant.
 async fn written(
+    state: &AdminState,
+    caller: &Caller,
+    (action, kind, name): (&'static str, Kind, &str),
+    change: impl Future<Output = Result<Written, WriteError>>,
+) -> Result<Written, AdminError> {
+    let mut written = Box::pin(written_here(state, caller, (action, kind, name), change)).await?;
+    if kind == Kind::Grant {
+        let warnings = imported::warn_of_other_nodes(state, vec![name.to_owned()]).await;
+        written.remarks.extend(warnings);
+    }
+    Ok(written)
+}
+
+/// Carries out a change of a resource and records it as this action.
+async fn written_here(
     state: &AdminState,
     caller: &Caller,
     (action, kind, name): (&'static str, Kind, &str),
@@ -229,7 +253,13 @@ async fn written(
             detail: None,
         })
     });
-    Box::pin(audited(state, caller, action, Some(name), change)).await
+    let mut written = Box::pin(audited(state, caller, action, Some(name), change)).await?;
+    if kind == Kind::Grant {
+        written
+            .remarks
+            .extend(imported::leave_files(state, &[name.to_owned()]).await);
+    }
+    Ok(written)
 }
 
 pub(super) fn failed(kind: Kind, name: &str, error: WriteError) -> ChangeError {

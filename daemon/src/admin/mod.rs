@@ -29,6 +29,7 @@ mod figures;
 mod fleet;
 mod guard;
 mod history;
+mod imported;
 pub mod leftovers;
 mod limits;
 mod link;
@@ -45,6 +46,7 @@ mod pins;
 mod places;
 mod policies;
 mod quorum;
+mod reload;
 mod remembered;
 mod remote;
 mod replicas;
@@ -54,6 +56,7 @@ mod sealed;
 mod servers;
 mod show;
 mod stop;
+mod stored;
 #[cfg_attr(unix, path = "sys/unix.rs")]
 #[cfg_attr(windows, path = "sys/windows.rs")]
 mod sys;

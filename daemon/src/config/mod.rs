@@ -6,6 +6,7 @@
 //! ```
 
 pub mod given_secrets;
+pub(crate) mod grant_entry;
 pub(crate) mod inline_secrets;
 mod print;
 pub mod raw;
@@ -53,8 +54,8 @@ pub struct Loaded {
     config: raw::Config,
     base: PathBuf,
     pub(crate) resources: Resources,
-    /// Where each grant is, `file:line:column`, by its id.
-    pub(crate) grant_places: BTreeMap<String, String>,
+    /// Where each grant is written, by its id.
+    pub(crate) grant_places: BTreeMap<String, grant_entry::GrantEntry>,
     pub(crate) server_files: ServerFiles,
     /// It was loaded by [`load_for_review`], and cannot serve.
     is_for_review: bool,
@@ -73,6 +74,11 @@ impl Loaded {
     /// The documents of all policies, used or not, in the order of their names.
     pub fn policies(&self) -> impl Iterator<Item = &Arc<PolicyDocument>> {
         self.resources.policies.values().flatten()
+    }
+
+    /// The configuration as it was written, which can contain secrets.
+    pub(crate) fn typed(&self) -> &raw::Config {
+        &self.config
     }
 
     /// Whether a resource of this kind and name is in the files.

@@ -336,6 +336,7 @@ fn grants(view: &View) -> Vec<raw::Grant> {
                 label: grant.label.as_ref().map(|label| at(label.to_string())),
                 client: grant.client_name().map(|name| at(name.to_owned())),
                 replaces: None,
+                moved: false,
                 token_sha256: OneOrMany::default(),
                 who: grant.who.as_ref().map(|who| raw::Who(at(who.to_value()))),
                 former_tokens: Vec::new(),

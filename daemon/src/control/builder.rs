@@ -1,6 +1,6 @@
 //! One view from the files and the cluster. What did not change is not read, compiled or bound again.
 
-use super::imported;
+use super::imported::{self, Leftover};
 use crate::{
     config::{
         AccessSet, Bindings, Entry, FileProblem, GrantDocument, Loaded, PolicyDocument, Reading,
@@ -24,8 +24,8 @@ use std::{
 
 /// Most errors that are kept for one resource.
 pub(super) const WHY_MAX: usize = 4;
-const WITHOUT_ORIGINAL: &str = "the imported grant that it replaces is revoked, removed, renamed or has another token, so \
-    both are refused. Take that edit back. To be rid of this one, revoke or remove its token in the file, and then delete it";
+const ENDED_BY_FILE: &str = "this node's files revoke it, or lack the imported entry that it needs. \
+    `tollgate grant revoke` ends it on every node";
 
 /// Builds views, and remembers what it read.
 #[derive(Clone, Default)]
@@ -219,7 +219,10 @@ impl ViewBuilder {
         }
 
         let (mut grants, mut people) = (files.view.grants.clone(), files.view.people.clone());
-        let replaced = self.replaced_grants(files);
+        let replaced = self
+            .leftovers(files)
+            .map(|left| left.id)
+            .collect::<HashSet<_>>();
         if !replaced.is_empty() {
             grants.retain(|_, grant| grant.revoked || !replaced.contains(&*grant.id));
         }
@@ -228,21 +231,24 @@ impl ViewBuilder {
                 continue;
             };
             failures.add(resource, cached.why.iter().cloned());
-            let token = cached.value.as_ref().and_then(|copy| copy.replaces);
-            let original =
-                token.and_then(|token| imported::original(&files.view, &resource.name, token));
-            if token.is_some() && original.is_none() {
-                failures.add(resource, [WITHOUT_ORIGINAL.to_owned()]);
+            let copy = cached.value.as_deref().filter(|own| own.replaces.is_some());
+            let entries = copy.map_or_else(Vec::new, |copy| imported::leftovers(files, copy));
+            if let Some(copy) = copy
+                && (entries.iter().any(|left| left.entry.revoked)
+                    || imported::lacks_entry(files, copy))
+            {
+                failures.add(resource, (!copy.revoked).then(|| ENDED_BY_FILE.to_owned()));
                 continue;
             }
-            let double = files.has(Kind::Grant, &resource.name) && original.is_none();
+            let double = files.has(Kind::Grant, &resource.name) && copy.is_none();
             if double {
                 failures.add(resource, [in_both(resource)]);
             }
             let Some(grant) = &cached.value else {
                 continue;
             };
-            let shortened = original.and_then(|own| own.expires_ms).map(|end_ms| {
+            let ends = entries.iter().filter_map(|left| left.entry.expires_ms);
+            let shortened = ends.min().map(|end_ms| {
                 let mut copy = GrantDocument::clone(grant);
                 copy.expires_ms = Some(copy.expires_ms.map_or(end_ms, |own| own.min(end_ms)));
                 copy
@@ -296,7 +302,8 @@ impl ViewBuilder {
         };
         view.warnings.extend(view.unknown_approvers());
         view.warnings.extend(view.idle_rules());
-        view.warnings.extend(self.ignored_edits(files));
+        let entries = self.leftovers(files).map(|left| left.warning());
+        view.warnings.extend(BTreeSet::from_iter(entries));
         let revocations = view.grants_of_people().filter(|grant| grant.revoked);
         let futile = Vec::from_iter(revocations.filter_map(|grant| {
             let issuer = crate::config::unknown_issuer(grant.who.as_ref()?, &view.auth)?;
@@ -309,25 +316,37 @@ impl ViewBuilder {
         view
     }
 
-    /// Sentences about the files' grants that were edited in a way that their stored copies ignore.
-    fn ignored_edits(&self, files: &Loaded) -> BTreeSet<String> {
-        let ignored = files.view.grants.iter().filter_map(|(token, grant)| {
-            imported::ignored_edit((token, grant), self.grants.get(&*grant.id)?.value.as_ref()?)
-        });
-        ignored.collect()
+    /// Refuses files with an edit of a grant that is stored by now, unless it only ends the grant.
+    pub(super) fn check_edits(&self, before: &Loaded, files: &Loaded) -> Result<(), String> {
+        let edited = self
+            .leftovers(files)
+            .filter(|left| left.is_edited_in_vain(before));
+        let mut errors = Vec::from_iter(edited.map(|left| {
+            format!(
+                "error: this edit cannot apply, so use `tollgate grant set`: {}",
+                left.warning()
+            )
+        }));
+        let stored = self
+            .grants
+            .values()
+            .filter_map(|cached| cached.value.as_deref());
+        let revived = stored.filter(|grant| imported::is_revived(grant, before, files));
+        errors.extend(revived.map(|grant| format!("error: the files have ended the grant `{0}`, and cannot revive it: run `tollgate grant revoke {0}` first", grant.id)));
+        errors.sort_unstable();
+        if errors.is_empty() {
+            Ok(())
+        } else {
+            Err(errors.join("\n"))
+        }
     }
 
-    /// The ids of the files' grants that have the id or the token of a stored copy.
-    fn replaced_grants(&self, files: &Loaded) -> HashSet<String> {
-        let mut ids = HashSet::new();
-        for (name, cached) in &self.grants {
-            if let Some(token) = cached.value.as_ref().and_then(|copy| copy.replaces) {
-                let holder = files.view.grants.get(&token);
-                ids.extend(holder.map(|grant| grant.id.to_string()));
-                ids.insert(name.clone());
-            }
-        }
-        ids
+    fn leftovers<'a>(&'a self, files: &'a Loaded) -> impl Iterator<Item = Leftover<'a>> {
+        let stored = self
+            .grants
+            .values()
+            .filter_map(|cached| cached.value.as_deref());
+        stored.flat_map(move |grant| imported::leftovers(files, grant))
     }
 
     /// Commands that cannot start, then what is wrong with policies and servers of the cluster, which no `check` of a file

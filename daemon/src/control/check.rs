@@ -184,29 +184,17 @@ fn check_document(
             .and_then(imported::replaced_token)
     };
     let stored = control.get(kind, name).and_then(|own| own.body.as_deref());
-    let kept =
-        replaced(stored).filter(|token| imported::original(&files.view, name, *token).is_some());
     let is_copy = replaced(change.body.as_deref()).is_some_and(|token| {
-        kept == Some(token) || imported::is_replaceable(&files.view, name, token)
+        replaced(stored) == Some(token) || imported::is_replaceable(&files.view, name, token)
     });
-    let place_of = |id: &str| files.grant_places.get(id).map_or("", String::as_str);
-    // The file may have the token under another id by now.
-    let revived = replaced(stored).and_then(|token| files.view.grants.get(&token));
-    if let Some(grant) = revived.filter(|own| change.body.is_none() && !own.revoked) {
-        return Err(Objection::Taken(format!(
-            "the grant `{}` would be again what it is in {}: remove it there first",
-            grant.id,
-            place_of(&grant.id)
-        )));
-    }
     if let Some(body) = change.body.as_deref()
         && let Some(original) =
             replaced(Some(body)).and_then(|token| imported::original(&files.view, name, token))
         && let Some(end) = imported::outlasts(original, stored, body, crate::clock::now().unix_ms)
+        && let Some(place) = files.grant_places.get(name)
     {
         return Err(Objection::Taken(format!(
-            "the grant `{name}` ends at {end} by its `expires` in {}: change or remove that first",
-            place_of(name)
+            "the grant `{name}` ends at {end} by its `expires` in {place}: change or remove that first"
         )));
     }
     if change.body.is_some() && files.has(kind, name) && !is_copy {

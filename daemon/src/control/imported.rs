@@ -1,12 +1,15 @@
-//! Lets commands change a grant that `tollgate import` has written into a file.
+//! Moves a grant that `tollgate import` has written into a file into the cluster.
 //!
-//! The first change stores a copy whose `replaces` names one of the grant's tokens. The copy takes
-//! the grant's place for as long as the file has that token and does not revoke it. So its id, its
-//! counters and its client's token stay, and an edit of the file can still end it. No edit brings
-//! the file's own grant back while the copy exists, since that may allow more.
+//! The first change stores it with `replaces`, which names one of its tokens, and with `moved`.
+//! Only then is its entry removed, so a crash in between leaves what a read-only file or another
+//! node's file has too: a [`Leftover`]. That is never served, and can only end the stored grant.
+//!
+//! Earlier releases do not know `moved`, and end a stored grant whose entry is removed. So a grant
+//! without that key still needs its entry.
 
 use crate::{
-    config::GrantDocument,
+    clock,
+    config::{GrantDocument, Loaded, grant_entry::GrantEntry},
     view::{DefinedIn, Grant, View},
 };
 use proto::{
@@ -15,8 +18,107 @@ use proto::{
 };
 use serde_json::{Map, Value, json};
 
+type Object = Map<String, Value>;
+
+/// An entry of this node's files that has the id or the replaced token of a stored grant.
+pub(crate) struct Leftover<'a> {
+    pub(crate) id: &'a str,
+    pub(crate) entry: &'a GrantEntry,
+    has_token: bool,
+    stored: &'a GrantDocument,
+}
+
+pub(crate) fn leftovers<'a>(files: &'a Loaded, stored: &'a GrantDocument) -> Vec<Leftover<'a>> {
+    let Some(token) = stored.replaces else {
+        return Vec::new();
+    };
+    let holder = files.view.grants.get(&token).map(|grant| &*grant.id);
+    let renamed = holder.filter(|id| **id != *stored.id);
+    let leftover = |id: &'a str| {
+        let entry = files.grant_places.get(id)?;
+        Some(Leftover {
+            id,
+            entry,
+            has_token: holder == Some(id),
+            stored,
+        })
+    };
+    renamed
+        .into_iter()
+        .chain([&*stored.id])
+        .filter_map(leftover)
+        .collect()
+}
+
+impl Leftover<'_> {
+    /// Why it must not simply be removed, and what to do instead.
+    pub(crate) fn obstacle(&self) -> Option<&'static str> {
+        let is_sooner = |end_ms| self.stored.expires_ms.is_none_or(|own_ms| end_ms < own_ms);
+        if !self.has_token {
+            Some("The entry has another token: give it another id, or remove it")
+        } else if self.stored.revoked {
+            None
+        } else if self.entry.revoked || self.entry.expires_ms.is_some_and(is_sooner) {
+            Some(
+                "Only the entry ends the grant: store that with `tollgate grant revoke` or `grant set --expires`",
+            )
+        } else if !self.stored.moved {
+            Some(
+                "Removing the entry ends the grant: `tollgate grant set` or `grant rotate` moves it once all voters are upgraded",
+            )
+        } else {
+            None
+        }
+    }
+
+    pub(crate) fn warning(&self) -> String {
+        format!(
+            "the grant `{}` is stored in the gateway, and is still in {}. {}",
+            self.stored.id,
+            self.entry,
+            self.obstacle().unwrap_or("Remove that entry")
+        )
+    }
+
+    /// Whether it differs from the files before in a way that cannot apply.
+    pub(super) fn is_edited_in_vain(&self, before: &Loaded) -> bool {
+        let terms = |entry| document(entry, &["expires", "revoked"]);
+        let is_needed_back =
+            self.has_token && *self.id == *self.stored.id && lacks_entry(before, self.stored);
+        !self.entry.revoked
+            && !is_needed_back
+            && before.grant_places.get(self.id).map(terms) != Some(terms(self.entry))
+    }
+}
+
+/// Whether new files would bring back a moved grant that the files before have ended.
+pub(super) fn is_revived(stored: &GrantDocument, before: &Loaded, files: &Loaded) -> bool {
+    let has_passed = |end_ms: Option<u64>| end_ms.is_some_and(|ms| ms <= clock::now().unix_ms);
+    let is_ended_by = |files: &Loaded| {
+        let mut entries = leftovers(files, stored).into_iter();
+        entries.any(|left| left.entry.revoked || has_passed(left.entry.expires_ms))
+    };
+    let lives = stored.moved && !stored.revoked && !has_passed(stored.expires_ms);
+    lives && is_ended_by(before) && !is_ended_by(files)
+}
+
+/// Whether a stored grant that has not moved has lost the entry that it needs.
+pub(super) fn lacks_entry(files: &Loaded, stored: &GrantDocument) -> bool {
+    let token = stored.replaces.filter(|_| !stored.moved && !stored.revoked);
+    token.is_some_and(|token| original(&files.view, &stored.id, token).is_none())
+}
+
+/// Gives a grant's new document the keys of the present one that keep its entries out of use.
+pub(super) fn inherit(present: &Object, new: &mut Object) {
+    for key in ["replaces", "moved"] {
+        if let Some(value) = present.get(key) {
+            new.insert(key.to_owned(), value.clone());
+        }
+    }
+}
+
 /// The token that a stored grant's document names under `replaces`.
-pub(super) fn replaced_token(body: &[u8]) -> Option<TokenHash> {
+pub(crate) fn replaced_token(body: &[u8]) -> Option<TokenHash> {
     let document: Value = serde_json::from_slice(body).ok()?;
     TokenHash::parse(document["replaces"].as_str()?).ok()
 }
@@ -46,60 +148,63 @@ pub(super) fn outlasts(
     (!is_revoked && (is_extended || end_ms <= now_ms)).then(|| rfc3339(end_ms))
 }
 
-/// Says so if a file's grant has got a token, or lost a policy, since its copy took its place.
-pub(super) fn ignored_edit(
-    (token, grant): (&TokenHash, &Grant),
-    copy: &GrantDocument,
-) -> Option<String> {
-    let replaced = copy.replaces.filter(|_| !grant.revoked && !copy.revoked)?;
-    let is_known = *token == replaced || copy.tokens.iter().any(|own| own.hash == *token);
-    let is_closed = |server: &str| {
-        grant
-            .servers
-            .get(server)
-            .is_some_and(|own| own.policy.is_none())
-    };
-    let mut opened = copy.servers.0.iter().filter(|(_, policy)| policy.is_some());
-    let (edit, command) = if !is_known && !grant.former {
-        ("its new token", "rotate")
-    } else if opened.any(|(server, _)| is_closed(server)) {
-        ("a server without a policy", "set")
-    } else {
-        return None;
-    };
-    Some(format!(
-        "a command has changed the grant `{0}`, so {edit} in the file does not count: use `tollgate grant {command} {0}`",
-        grant.id
-    ))
-}
-
 /// Whether a first copy of that grant may be stored.
 pub(super) fn is_replaceable(view: &View, id: &str, token: TokenHash) -> bool {
     original(view, id, token).is_some_and(|grant| is_imported(grant.label.as_deref()))
 }
 
-/// The document of the copy, if the view still has this imported grant as its file does.
-pub(super) fn copy(view: &View, id: &str) -> Option<Vec<u8>> {
-    let own = (view.grants.iter()).filter(|(token, _)| is_replaceable(view, id, **token));
-    let (former, present): (Vec<_>, Vec<_>) = own.partition(|(_, grant)| grant.former);
-    let (token, grant) = present.first()?;
-    let servers = grant.servers.iter().map(|(server, binding)| {
-        let policy = binding.policy.as_ref().map(|policy| &*policy.name);
-        (server.to_string(), json!(policy))
-    });
-    let former = former.iter().map(|(token, grant)| {
-        json!({ "token_sha256": token.to_string(), "until": grant.expires_ms.map(rfc3339) })
-    });
-    let mut document = json!({
-        "replaces": token.to_string(),
-        "label": grant.label.as_deref(),
-        "client": grant.client_name(),
-        "token_sha256": Value::from_iter(present.iter().map(|(token, _)| token.to_string())),
-        "former_tokens": Value::from_iter(former),
-        "expires": grant.expires_ms.map(rfc3339),
-        "servers": Map::from_iter(servers),
-    });
-    let keys = document.as_object_mut()?;
-    keys.retain(|_, value| !value.is_null() && *value != json!([]));
-    Some(document.to_string().into_bytes())
+/// The document that stores an imported grant as its file has it.
+pub(super) fn copy(files: &Loaded, id: &str) -> Option<Vec<u8>> {
+    let mut document = document(files.grant_places.get(id)?, &["id", "revoked"]);
+    let mut tokens = files.view.grants.iter().filter(|(_, grant)| !grant.former);
+    let (token, _) = tokens.find(|(token, _)| is_replaceable(&files.view, id, **token))?;
+    document.insert("replaces".into(), token.to_string().into());
+    Some(Value::Object(document).to_string().into_bytes())
+}
+
+fn document(entry: &GrantEntry, without: &[&str]) -> Object {
+    let mut keys: Object = serde_json::from_str(&entry.written).unwrap_or_default();
+    keys.retain(|key, value| !without.contains(&&**key) && !value.is_null() && *value != json!([]));
+    keys
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::{
+        config::{grant_entry, load_text},
+        control::builder::ViewBuilder,
+    };
+    use proto::{
+        control::{Change, Control, Kind},
+        grant::TokenHash,
+    };
+
+    /// What a move leaves in the file and in the cluster. Later releases must read both.
+    const FILE: &str = r#"grants:
+  # Moved into the gateway (see `tollgate grant list`). It was: {"id":"g","label":"s (imported from x)","servers":{}}
+"#;
+    const STORED: &str = r#"{"token_sha256":"HASH","servers":{},"replaces":"HASH","moved":true}"#;
+
+    #[test]
+    fn only_a_moved_grant_is_served_without_its_entry() {
+        assert_eq!(grant_entry::moved(FILE)[0]["id"], "g");
+        let files = load_text(FILE, "/".as_ref(), 1).unwrap();
+        let token = TokenHash([1; 32]);
+        let is_served = |document: &str| {
+            let body = document.replace("HASH", &token.to_string());
+            let change = Change {
+                kind: Kind::Grant,
+                name: "g".into(),
+                body: Some(body.as_bytes().into()),
+                expect: None,
+                by: "test".into(),
+            };
+            let mut control = Control::default();
+            control.apply(&change, 0).unwrap();
+            let view = ViewBuilder::default().build(&files, &control, 1);
+            view.grants.get(&token).is_some_and(|grant| !grant.barred)
+        };
+        assert!(is_served(STORED));
+        assert!(!is_served(&STORED.replace(r#","moved":true"#, "")));
+    }
 }

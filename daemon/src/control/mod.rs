@@ -13,9 +13,10 @@
 
 pub mod access_changes;
 mod builder;
+pub(crate) mod changes;
 mod check;
 pub mod edit;
-mod imported;
+pub(crate) mod imported;
 mod manager;
 pub mod plan;
 pub(crate) mod review;

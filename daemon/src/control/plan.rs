@@ -244,6 +244,7 @@ fn change_of(
                 )]);
             }
             Some(present) => {
+                super::imported::inherit(present, &mut wanted);
                 let tokens = present.iter().filter(|(key, _)| is_token_key(key));
                 wanted.extend(tokens.map(|(key, value)| (key.clone(), value.clone())));
                 if is_revoked(&wanted) {

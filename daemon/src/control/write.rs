@@ -1,7 +1,7 @@
 //! Changes of the cluster's control plane: checked against what this node knows, proposed on that condition,
 //! acknowledged when committed.
 
-use super::{Objection, ViewRequest, imported};
+use super::{Objection, ReloadState, ViewRequest, imported};
 use crate::{clock, view::ActiveView};
 use cluster::{
     handle::{Error, Handle, OperateResult},
@@ -10,7 +10,9 @@ use cluster::{
 use proto::{
     admin::control::Written,
     control::{BODY_BYTES_MAX, Change, Control, Kind, Refusal, Resource},
+    grant::TokenHash,
 };
+use serde_json::{Map, Value};
 use std::{cell::RefCell, sync::Arc, time::Duration};
 use tokio::{
     sync::{mpsc, oneshot},
@@ -27,11 +29,14 @@ const ACTIVE_WAIT: Duration = Duration::from_secs(5);
 const CHANGE_BYTES: usize = 24;
 /// How often an unconditional change is tried when others change the same resource.
 const TRIES: usize = 4;
+/// Voters that know these rules also know a grant's key `moved`.
+const MOVED_RULES: u32 = 7;
 
 pub struct Writer<'a> {
     pub cluster: &'a Handle,
     pub manager: &'a mpsc::Sender<ViewRequest>,
     pub views: &'a ActiveView,
+    pub reloads: &'a ReloadState,
     /// The operator, as it is replicated.
     pub by: String,
 }
@@ -77,8 +82,7 @@ impl Writer<'_> {
             .await
     }
 
-    /// Deletes a document. Deleting a grant only takes away, so it is not checked first, unless that
-    /// brings back the grant of a file.
+    /// Deletes a document. Deleting a grant only takes away, so it is not checked first.
     pub async fn delete(
         &self,
         kind: Kind,
@@ -89,7 +93,7 @@ impl Writer<'_> {
         let control = self.control();
         let body = control.get(kind, name).and_then(|own| own.body.as_deref());
         let is_copy = kind == Kind::Grant && body.and_then(imported::replaced_token).is_some();
-        let checked = kind != Kind::Grant || is_copy;
+        let checked = kind != Kind::Grant;
         let deleting = self.write(kind, name, if_version, checked, |_| Ok(None));
         let mut written = deleting.await?;
         written.remarks.extend(is_copy.then(|| {
@@ -133,8 +137,10 @@ impl Writer<'_> {
         checked: bool,
         edit: impl Fn(&[u8]) -> Result<Vec<u8>, WriteError>,
     ) -> Result<Written, WriteError> {
-        let view = self.views.load();
-        let copy = view.as_ref().and_then(|view| imported::copy(view, name));
+        let copy = self
+            .reloads
+            .files()
+            .and_then(|files| imported::copy(&files, name));
         if copy.is_none() {
             self.must_exist(Kind::Grant, name).await?;
         }
@@ -145,6 +151,42 @@ impl Writer<'_> {
             Ok(Some(edited.into()))
         })
         .await
+    }
+
+    /// Makes the change of an imported grant one after which the grant needs no entry in a file.
+    pub(crate) async fn move_imported(&self, change: &mut Change) -> Result<(), WriteError> {
+        let read =
+            |body: &Body| serde_json::from_slice::<Map<String, Value>>(body.as_deref()?).ok();
+        let Some(mut new) = (change.kind == Kind::Grant)
+            .then(|| read(&change.body))
+            .flatten()
+        else {
+            return Ok(());
+        };
+        if let Some(present) = self
+            .control()
+            .get(Kind::Grant, &change.name)
+            .and_then(|own| read(&own.body))
+        {
+            imported::inherit(&present, &mut new);
+        }
+        let Some(Ok(token)) = new
+            .get("replaces")
+            .and_then(Value::as_str)
+            .map(TokenHash::parse)
+        else {
+            return Ok(());
+        };
+        let has_entry = (self.reloads.files())
+            .is_some_and(|files| imported::original(&files.view, &change.name, token).is_some());
+        if new.get("revoked") == Some(&Value::Bool(true)) {
+            // A revocation needs no entry anyway, and nodes of earlier releases must understand it.
+            new.shift_remove("moved");
+        } else if has_entry && self.cluster.has_rules(MOVED_RULES).await? {
+            new.insert("moved".into(), true.into());
+        }
+        change.body = Some(Value::Object(new).to_string().into_bytes().into());
+        Ok(())
     }
 
     async fn write(
@@ -159,13 +201,14 @@ impl Writer<'_> {
             let control = self.control();
             let known = control.get(kind, name);
             let version = known.map_or(0, |resource| resource.version);
-            let change = Change {
+            let mut change = Change {
                 kind,
                 name: name.to_owned(),
                 body: body(known)?,
                 expect: Some(if_version.unwrap_or(version)),
                 by: self.by.clone(),
             };
+            self.move_imported(&mut change).await?;
             let remarks = match checked {
                 true => self.check(vec![change.clone()]).await?,
                 false => Vec::new(),
@@ -253,7 +296,7 @@ impl Writer<'_> {
     }
 
     /// A resource that this node does not know may exist all the same, until the newest version is known.
-    async fn must_exist(&self, kind: Kind, name: &str) -> Result<(), WriteError> {
+    pub(crate) async fn must_exist(&self, kind: Kind, name: &str) -> Result<(), WriteError> {
         let asked_ns = clock::now().boot_ns;
         let until = clock::instant() + CATCH_UP_WAIT;
         while self.control().get(kind, name).is_none() {

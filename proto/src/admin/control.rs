@@ -106,6 +106,9 @@ pub struct Applied {
     pub active: bool,
     /// Warnings and notes, and what stays different from the folder.
     pub remarks: Vec<String>,
+    /// The remarks of a dry run about changes that may allow more.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub allowing_more: Vec<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -238,6 +241,10 @@ pub struct AwaitControl {
 pub struct Activated {
     /// If the grant revokes people: what that means for the node's `admin.people`.
     pub remarks: Vec<String>,
+    /// If the grant was imported: a warning for each entry that the node's files still have of it,
+    /// and do not revoke. Earlier releases do not tell.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub entries: Option<Vec<String>>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

@@ -252,6 +252,9 @@ pub(super) fn revoke(label: &str, dry_run: bool, gateway: &Gateway) -> anyhow::R
         grant.version.is_some() || proto::grant::is_imported(grant.label.as_deref())
     };
     let last = found.iter().rposition(is_changeable);
+    let has_imported = found
+        .iter()
+        .any(|grant| proto::grant::is_imported(grant.label.as_deref()));
     let mut nodes = None;
     for (at, grant) in found.into_iter().enumerate() {
         let can_revoke = is_changeable(&grant);
@@ -266,6 +269,7 @@ pub(super) fn revoke(label: &str, dry_run: bool, gateway: &Gateway) -> anyhow::R
                 });
                 written
                     .map(|written| {
+                        written.remarks.iter().for_each(|line| remark!("{line}"));
                         nodes = written.nodes;
                         "revoked"
                     })
@@ -283,6 +287,16 @@ pub(super) fn revoke(label: &str, dry_run: bool, gateway: &Gateway) -> anyhow::R
                 left.push(name);
             }
         }
+    }
+    if revoked.len() > 1
+        && has_imported
+        && nodes
+            .as_ref()
+            .is_some_and(|all| all.confirmed.len() + all.unheard.len() > 1)
+    {
+        remark!(
+            "`tollgate status` on each node names all of these grants that its files still have"
+        );
     }
     resources::explain_nodes(nodes.as_ref());
     if gateway.json() {

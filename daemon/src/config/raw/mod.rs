@@ -205,6 +205,10 @@ pub struct Grant {
     /// it. Default: none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replaces: Option<Spanned<String>>,
+    /// Only in a stored grant with `replaces`: it holds without its entry in the file. Commands
+    /// write it. Default: false.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub moved: bool,
     /// `sha256:` and the 64 hexadecimal digits of the token's SHA-256, as `tollgate grant new` prints it; during a
     /// rotation a list of at most 8. A grant has this or `who`. Default: none.
     #[serde(default, skip_serializing_if = "has_none")]

@@ -2,7 +2,10 @@
 
 use super::{Bindings, Resolver, Resources, auth::resembles, unknown_issuer, who_problem};
 use crate::{
-    config::raw,
+    config::{
+        grant_entry::{self, GrantEntry},
+        raw,
+    },
     hash::hash_token,
     view::{Auth, DefinedIn, Grant},
 };
@@ -33,6 +36,8 @@ pub(crate) struct GrantDocument {
     client: Option<GrantId>,
     /// A token of the imported grant in a file whose place it takes.
     pub(crate) replaces: Option<TokenHash>,
+    /// Whether it holds without that grant's entry.
+    pub(crate) moved: bool,
     pub(crate) expires_ms: Option<u64>,
     pub(crate) revoked: bool,
     pub(crate) tokens: Vec<Token>,
@@ -114,7 +119,7 @@ struct Known<'a> {
     /// The keys of the grants with `who`, in their order.
     people: Vec<TokenHash>,
     /// Where each grant is, by its id.
-    ids: BTreeMap<String, String>,
+    ids: BTreeMap<String, GrantEntry>,
     tokens: HashMap<TokenHash, String>,
     /// Policies that are named, usable or not.
     used: HashSet<String>,
@@ -127,7 +132,7 @@ impl Resolver<'_> {
         config: &raw::Config,
         resources: &Resources,
         auth: &Auth,
-    ) -> (Grants, Vec<TokenHash>, BTreeMap<String, String>) {
+    ) -> (Grants, Vec<TokenHash>, BTreeMap<String, GrantEntry>) {
         let mut known = Known {
             resources,
             auth,
@@ -190,14 +195,20 @@ impl Resolver<'_> {
 
     /// A grant of a file.
     fn grant(&mut self, raw: &raw::Grant, known: &mut Known<'_>) {
-        let place = format!("{}:{}", self.file, raw.id.at);
+        let grant = self.grant_document(raw);
+        let place = GrantEntry {
+            file: self.file.clone(),
+            at: raw.id.at,
+            revoked: grant.revoked,
+            expires_ms: grant.expires_ms,
+            written: grant_entry::written(raw),
+        };
         if raw.id.at != Pos::default()
             && let Some(first) = known.ids.insert(raw.id.value.clone(), place)
         {
             let message = format!("the grant `{}` is already at {first}", raw.id.value);
             self.error(raw.id.at, message);
         }
-        let grant = self.grant_document(raw);
         if let Some((who, written)) = grant.who.as_ref().zip(raw.who.as_ref())
             && let Some(why) = who_problem(who, grant.revoked, known.auth)
         {
@@ -282,6 +293,7 @@ impl Resolver<'_> {
             label: raw.label.as_ref().map(|label| label.as_str().into()),
             client: self.client_of_grant(raw),
             replaces: self.replaced_token(raw),
+            moved: raw.moved,
             expires_ms: expires.and_then(|expires| self.moment(expires)),
             revoked: raw.revoked,
             tokens: self.tokens(raw),
@@ -302,10 +314,13 @@ impl Resolver<'_> {
                 format!("`client` has 1 to {CLIENT_BYTES_MAX} bytes and no control characters");
             self.error(name.at, message);
         }
-        Some(Grant::client_key(name))
+        Some(Grant::client_key(name.trim()))
     }
 
     fn replaced_token(&mut self, raw: &raw::Grant) -> Option<TokenHash> {
+        if raw.moved && raw.replaces.is_none() {
+            self.error(raw.id.at, "only a stored grant with `replaces` has `moved`");
+        }
         let hash = raw.replaces.as_ref()?;
         if self.origin == DefinedIn::File {
             self.error(hash.at, "only a stored grant has `replaces`");

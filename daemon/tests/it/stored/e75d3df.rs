@@ -75,6 +75,42 @@ fn the_changes_of_imported_grants_hold_after_a_restore() {
     serve_and_check_changed_grants(&home, &config);
 }
 
+#[test]
+fn a_grant_in_both_places_needs_its_entry_until_a_command_moves_it() {
+    let home = E75D3DF.home("grants");
+    let mut command = home.command("");
+    command.env("PATH", Path::new(tollgate_binary()).parent().unwrap());
+    let gate = Gate::start_by(command, &imported_config(&home, "data"));
+    let path = gate.path("tollgate.yaml");
+    let original = fs::read_to_string(&path).unwrap();
+    let reload = |text: &str| {
+        fs::write(gate.path("next.yaml"), text).unwrap();
+        fs::rename(gate.path("next.yaml"), &path).unwrap();
+        ask(&gate, &["reload"])
+    };
+    let is_rejected = || {
+        let client = gate.client("rotated", &home.token("rotated"));
+        client.legacy_call("list_customers", json!({})).status == 401
+    };
+    let refused = reload(&original.replace("rotated: allow-all", "rotated: null"));
+    assert!(!refused.status.success());
+    assert_has(told(&refused), &["cannot apply", "`rotated`"]);
+
+    let entry = original.find("- id: rotated").unwrap()..original.find("- id: revoked").unwrap();
+    assert!(
+        reload(&original.replace(&original[entry], ""))
+            .status
+            .success()
+    );
+    assert!(is_rejected());
+    let set = || ask(&gate, &["grant", "set", "rotated", "--expires", "90d"]);
+    assert!(!set().status.success() && is_rejected());
+    assert!(reload(&original).status.success());
+    assert_has(told(&set()), &["has moved"]);
+    assert!(!fs::read_to_string(&path).unwrap().contains("id: rotated"));
+    assert!(!is_rejected());
+}
+
 /// The demo server's `echo` is guessed to read, so the stored policy meets one that is not.
 #[test]
 fn a_stored_risk_overrules_the_guess() {

@@ -1,0 +1,39 @@
+//! Has this node read its files again.
+
+use super::{AdminState, error::AdminError};
+use crate::control::ViewRequest;
+use http::StatusCode;
+use proto::admin::Reloaded;
+use std::time::Duration;
+use tokio::{sync::oneshot, time::timeout};
+
+/// How long a reload may take.
+const RELOAD_WAIT: Duration = Duration::from_secs(30);
+
+/// The view manager carries out one reload after the other.
+pub(super) async fn reload_files(state: &AdminState) -> Result<Reloaded, AdminError> {
+    let (reply, replied) = oneshot::channel();
+    let reload = ViewRequest::Reload {
+        cause: "admin",
+        reply,
+    };
+    let reloaded = async {
+        state.manager.send(reload).await.ok()?;
+        replied.await.ok()
+    };
+    match timeout(RELOAD_WAIT, reloaded).await {
+        Ok(Some(Ok(revision))) => Ok(Reloaded {
+            revision,
+            needs_restart: state.reload_state.needs_restart(),
+        }),
+        Ok(Some(Err(why))) => Err((StatusCode::UNPROCESSABLE_ENTITY, why)),
+        Ok(None) => Err((
+            StatusCode::SERVICE_UNAVAILABLE,
+            "the gateway is stopping".into(),
+        )),
+        Err(_elapsed) => Err((
+            StatusCode::GATEWAY_TIMEOUT,
+            "the reload takes too long: see the gateway's log messages".into(),
+        )),
+    }
+}
