@@ -7,6 +7,7 @@ mod git;
 mod layers;
 mod plan;
 mod protect;
+mod revoke;
 mod setup;
 mod stored;
 mod wrap;
@@ -70,7 +71,7 @@ pub struct ImportArgs {
     /// Change FILE itself, and keep a backup for --undo
     #[arg(long)]
     write: bool,
-    /// Put back the entries that --write replaced
+    /// Put back the entries that --write replaced, and revoke their grants
     #[arg(long, conflicts_with_all = ["write", "wrap", "policies", "skip", "force"])]
     undo: bool,
     /// Overwrite tollgate.yaml and its secrets, instead of adding to them
@@ -98,10 +99,10 @@ pub fn run(args: ImportArgs) -> anyhow::Result<ExitCode> {
     let file = Document::parse(&text, &path, args.client.or(origin::client_of(&path)))
         .with_context(|| shown.clone())?;
     let backups = Backups::open(&file)?;
-    match args.undo {
-        true => undo(&args.file, &file, &backups)?,
-        false => import(&args, &file, &backups)?,
+    if args.undo {
+        return undo(&args, &file, &backups);
     }
+    import(&args, &file, &backups)?;
     Ok(ExitCode::SUCCESS)
 }
 
@@ -212,7 +213,8 @@ fn review(path: &Path, secrets: &Path) {
     }
 }
 
-fn undo(path: &Path, file: &Document, backups: &Backups<'_>) -> anyhow::Result<()> {
+fn undo(args: &ImportArgs, file: &Document, backups: &Backups<'_>) -> anyhow::Result<ExitCode> {
+    let path = args.file.as_path();
     let backup = backups.original.as_ref().with_context(|| {
         let beside = path.with_added_extension(backup::BEFORE_IMPORT);
         let missing = backups.linked.as_ref().unwrap_or(&beside);
@@ -244,8 +246,7 @@ fn undo(path: &Path, file: &Document, backups: &Backups<'_>) -> anyhow::Result<(
                 .filter_map(|entry| layers.half_undone(entry)),
         );
         changes.said.push(format!(
-            "restored: {}; backups and the gateway's files stay until you delete them, and its tokens are valid until \
-             `tollgate grant revoke`",
+            "restored: {}; backups and the gateway's files stay until you delete them",
             path.display()
         ));
     }
@@ -256,7 +257,12 @@ fn undo(path: &Path, file: &Document, backups: &Backups<'_>) -> anyhow::Result<(
         ));
     }
     ignored.write(&mut changes)?;
-    changes.commit(|| Ok(()))
+    changes.commit(|| Ok(()))?;
+    let configs = backups
+        .config()
+        .into_iter()
+        .chain([args.out.join(setup::CONFIG)]);
+    Ok(revoke::unused_grants(file, &original, configs))
 }
 
 fn print(text: &str) -> io::Result<()> {

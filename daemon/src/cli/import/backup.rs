@@ -28,6 +28,8 @@ use std::{
 pub(super) const BEFORE_IMPORT: &str = "before-tollgate";
 const BEFORE_UNDO: &str = "before-undo";
 const COPY_EXTENSION: &str = "backup-1";
+/// Added to the name of a copy, for a link to the configuration that has the file's grants.
+const CONFIG_EXTENSION: &str = "config-1";
 const PRIVATE: u32 = 0o600;
 
 /// The copies of one client's file.
@@ -85,6 +87,9 @@ impl<'a> Backups<'a> {
             Some(earlier) => edit::restore(file, earlier)?,
             None => file.text.clone(),
         };
+        let config = secrets
+            .as_ref()
+            .map(|folder| folder.with_file_name(super::setup::CONFIG));
         let takes_secrets = secrets.is_some();
         let gateway = secrets.as_deref().map(gateway_mark).unwrap_or_default();
         let folder = self.safe_folder(&file.with_text(&text)?, secrets, configured);
@@ -114,8 +119,22 @@ impl<'a> Backups<'a> {
         }
         let mode = self.mode.filter(|_| file.imported().next().is_some());
         let mode = mode.unwrap_or(sys::mode_of(&file.path.metadata()?) & 0o777);
-        keep(path, &text, folder.as_deref(), &gateway, mode, changes);
+        let copy = keep(path, &text, folder.as_deref(), &gateway, mode, changes);
+        if let Some((copy, config)) = copy.zip(config) {
+            changes.link(copy.with_added_extension(CONFIG_EXTENSION), config);
+        }
         Ok(())
+    }
+
+    /// The configuration of the file's last import, if that was recorded.
+    pub(super) fn config(&self) -> Option<PathBuf> {
+        let copy = self
+            .file
+            .path
+            .with_added_extension(BEFORE_IMPORT)
+            .read_link()
+            .ok()?;
+        copy.with_added_extension(CONFIG_EXTENSION).read_link().ok()
     }
 
     /// Plans a copy of the file as it is now, because the entries that an undo replaces may have been edited.
@@ -201,6 +220,7 @@ pub(super) fn move_exposed(loaded: &Loaded, safe: &Path) -> anyhow::Result<Vec<S
 }
 
 /// Plans a copy in `folder` with a link at `path`, or without a folder the copy at `path`.
+/// Returns where the link leads.
 fn keep(
     path: PathBuf,
     text: &str,
@@ -208,10 +228,11 @@ fn keep(
     gateway: &str,
     mode: u32,
     changes: &mut Changes,
-) {
+) -> Option<PathBuf> {
     let Some(folder) = folder else {
         changes.said.push(format!("kept: {}", path.display()));
-        return changes.file(path, text, Access::Private);
+        changes.file(path, text, Access::Private);
+        return None;
     };
     let owner = fingerprint(&path.to_string_lossy());
     // A project that was copied has a link to the backup of the first one, which must stay as it is.
@@ -233,7 +254,8 @@ fn keep(
     ));
     changes.folder(folder.to_owned(), 0o700);
     changes.file(copy.clone(), text, Access::Private);
-    changes.link(path, copy);
+    changes.link(path, copy.clone());
+    Some(copy)
 }
 
 fn mode_in_name(copy: &Path) -> Option<u32> {

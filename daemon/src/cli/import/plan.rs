@@ -276,7 +276,7 @@ impl<'a> Plan<'a> {
         let label = |entry: &Entry| setup::label(&file.path, &entry.title());
         for entry in file.imported().filter(|e| !app::is_wrapped(&e.value)) {
             setup.name_client(&label(entry), app::token(&entry.value));
-            setup.check_token(&entry.name, app::token(&entry.value));
+            setup.check_token(&entry.name, &label(entry), app::token(&entry.value));
             if let Some(policy) = policies.get(&*entry.keys) {
                 let server = app::endpoint(&entry.value).unwrap_or_default();
                 ensure!(

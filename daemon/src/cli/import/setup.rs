@@ -12,7 +12,7 @@ use super::{
 use crate::{
     cli::grant::mint,
     clock,
-    config::{self, FileProblem, Sources, inline_secrets},
+    config::{self, FileProblem, Sources, grant_entry, inline_secrets},
     hash::fingerprint,
 };
 use anyhow::{Context as _, anyhow, ensure};
@@ -59,6 +59,8 @@ pub(super) struct Setup {
     known: Value,
     /// The positions of its grants, by their labels and by the hashes of their tokens.
     known_grants: HashMap<String, Vec<usize>>,
+    /// What its comments say of the grants that have moved into the gateway.
+    moved: Vec<Value>,
     grant_ids: HashSet<String>,
     servers: Map<String, Value>,
     policies: Map<String, Value>,
@@ -110,6 +112,12 @@ impl Setup {
             }
             grant_ids.extend(grant["id"].as_str().map(str::to_owned));
         }
+        let moved = grant_entry::moved(&text);
+        grant_ids.extend(
+            moved
+                .iter()
+                .filter_map(|grant| grant["id"].as_str().map(str::to_owned)),
+        );
         Ok(Self {
             out: out.to_owned(),
             force,
@@ -126,6 +134,7 @@ impl Setup {
             root,
             known,
             known_grants,
+            moved,
             grant_ids,
             servers: Map::new(),
             policies: Map::new(),
@@ -193,8 +202,8 @@ impl Setup {
         policy: Option<&str>,
     ) -> anyhow::Result<(String, String)> {
         // Its token cannot be shown again, and its policy may have been tightened since.
-        let earlier = self.known_grants.get(label).and_then(|all| all.first());
-        let earlier = earlier.and_then(|at| members(&self.known["grants"][at]["servers"]).next());
+        let earlier = self.earlier_grants(label).next();
+        let earlier = earlier.and_then(|grant| members(&grant["servers"]).next());
         let earlier = earlier.map(|(name, policy)| (name.clone(), policy.clone()));
         let is_known = |name: &str| self.known["servers"].get(name).is_some();
         let name = match &earlier {

@@ -22,8 +22,7 @@ pub(super) struct StoredResources {
 impl StoredResources {
     /// `None`: no gateway runs with this configuration.
     pub(super) fn of(config: &Path) -> Option<Self> {
-        let gateway = Gateway::configured(Some(config.to_owned()));
-        GatewayNote::read(&gateway.socket().ok()?).filter(|note| note.is_of(config))?;
+        let gateway = running(config)?;
         let mut grants = gateway.call(&GetGrants {}).ok()?.grants;
         grants.retain(|grant| grant.origin != "file");
         let mut documents = gateway.call(&List { kind: Kind::Grant }).ok()?.resources;
@@ -40,6 +39,12 @@ impl StoredResources {
     /// The copy that has taken the place of an imported grant.
     pub(super) fn copy_of(&self, id: &str) -> Option<&Grant> {
         self.grants.iter().find(|grant| grant.id == id)
+    }
+
+    pub(super) fn holder_of(&self, token: &str) -> Option<&Grant> {
+        self.grants
+            .iter()
+            .find(|grant| grant.state != "revoked" && has_token(grant, token))
     }
 
     pub(super) fn has_id(&self, id: &str) -> bool {
@@ -61,9 +66,16 @@ impl StoredResources {
     }
 }
 
-/// Whether a client gets in with this token. The gateway shows only the beginning of each hash.
-pub(super) fn accepts(grant: &Grant, token: &str) -> bool {
+/// The gateway that runs with this configuration.
+pub(super) fn running(config: &Path) -> Option<Gateway> {
+    let gateway = Gateway::configured(Some(config.to_owned()));
+    GatewayNote::read(&gateway.socket().ok()?).filter(|note| note.is_of(config))?;
+    Some(gateway)
+}
+
+/// The gateway shows only the beginning of each hash.
+pub(super) fn has_token(grant: &Grant, token: &str) -> bool {
     let hash = hash_token(token.as_bytes()).to_string();
     let mut beginnings = grant.tokens.iter().map(|short| short.trim_end_matches('…'));
-    grant.state != "revoked" && beginnings.any(|short| hash.starts_with(short))
+    beginnings.any(|short| hash.starts_with(short))
 }

@@ -3,13 +3,14 @@
 use super::STRICT;
 use rustix::process::Signal;
 use serde_json::json;
-use std::fs;
+use std::{fs, os::unix::fs::PermissionsExt as _};
 use support::{
     Gate, Token, ask,
     dashboard::Tab,
     eventually, new_token,
     setups::{
-        import::{Project, assert_says},
+        import::{FILE, IMPORT, Project, assert_says, serving},
+        own_reply::two_nodes,
         rules::done,
     },
     told, upstream,
@@ -30,6 +31,150 @@ fn start(project: Project) -> (Gate, [Token; 2]) {
         .read("tollgate.yaml")
         .replace("\naudit:", "\n#audit:");
     (Gate::start_in(project.0, &config), tokens)
+}
+
+fn config(gate: &Gate) -> String {
+    fs::read_to_string(gate.path("tollgate.yaml")).unwrap()
+}
+
+fn set_mode(gate: &Gate, mode: u32) {
+    fs::set_permissions(gate.path("tollgate.yaml"), fs::Permissions::from_mode(mode)).unwrap();
+}
+
+/// What a command prints, whether or not it succeeds.
+fn said(gate: &Gate, line: &str) -> String {
+    told(&ask(gate, &Vec::from_iter(line.split(' '))))
+}
+
+/// Changes a grant while its file is read-only. A crash before the file's edit leaves the same.
+fn leave_entry(gate: &Gate, line: &str) -> String {
+    set_mode(gate, 0o400);
+    let output = ask(gate, &Vec::from_iter(line.split(' ')));
+    set_mode(gate, 0o600);
+    assert!(output.status.success(), "{}", told(&output));
+    assert_says(&told(&output), "the file is read-only");
+    String::from_utf8(output.stdout).unwrap()
+}
+
+fn edit(gate: &Gate, text: &str) -> Result<(), String> {
+    fs::write(gate.path("tollgate.yaml"), text).unwrap();
+    let output = ask(gate, &["reload"]);
+    output
+        .status
+        .success()
+        .then_some(())
+        .ok_or_else(|| told(&output))
+}
+
+fn status(gate: &Gate, server: &str, token: &Token) -> u16 {
+    gate.client(server, token).call("echo", json!({})).status
+}
+
+fn import_at(gate: &Gate, arguments: &[&str]) -> std::process::Output {
+    let mut command = support::program(support::tollgate_binary());
+    command
+        .current_dir(gate.dir.path())
+        .env("HOME", gate.path("home"));
+    command
+        .args(["import", ".mcp.json"])
+        .args(arguments)
+        .output()
+        .unwrap()
+}
+
+#[test]
+fn ended_tokens_leave_the_file_and_do_not_return_with_another_data_directory() {
+    let server = upstream();
+    let (gate, [mail, notes]) = start(imported(&server.url()));
+    let before = config(&gate);
+    set_mode(&gate, 0o640);
+    done(&gate, "grant rotate mail");
+    done(&gate, "grant revoke notes");
+    let after = config(&gate);
+    assert!(!after.contains("sha256:"), "{after}");
+    assert!(after.starts_with(before.split("- id:").next().unwrap()));
+    let file = gate.path("tollgate.yaml").metadata().unwrap();
+    assert_eq!(file.permissions().mode() & 0o777, 0o640);
+    assert!(!said(&gate, "status").contains("is still in"));
+
+    assert_says(&edit(&gate, &before).unwrap_err(), "the grant `mail`");
+    let gate = gate.restart(Signal::INT);
+    assert_eq!(status(&gate, "mail", &mail), 401);
+    assert_says(&after, "data_dir: data");
+    let elsewhere = after.replace("data_dir: data", "data_dir: other");
+    fs::write(gate.path("tollgate.yaml"), elsewhere).unwrap();
+    let gate = gate.restart(Signal::INT);
+    assert_eq!(status(&gate, "mail", &mail), 401);
+    assert_eq!(status(&gate, "notes", &notes), 401);
+}
+
+#[test]
+fn another_nodes_entry_is_named_and_no_folder_or_deletion_brings_it_back() {
+    let server = upstream();
+    let token = new_token();
+    let nodes = two_nodes(&format!(
+        "servers: {{ s: {{ url: '{}' }} }}\n\
+         policies: {{ all: {{ inline: {{ version: '1', default: allow, tools: {{}} }} }} }}\n\
+         grants:\n- {{ id: g, label: s (imported from x), token_sha256: '{}', servers: {{ s: all }} }}\n",
+        server.url(),
+        token.sha256
+    ));
+    let [voter, client] = nodes.each_ref().map(|node| node.gate());
+    eventually("the client serves", || status(client, "s", &token) == 200);
+    assert_says(&said(voter, "grant rotate g"), "on client, the grant `g`");
+    let folder = tempfile::tempdir().unwrap();
+    let grants = folder.path().join("grants");
+    fs::create_dir(&grants).unwrap();
+    fs::write(grants.join("g.yaml"), "servers: { s: all }").unwrap();
+    let apply = format!("apply {} --prune", folder.path().display());
+    assert_says(&said(voter, &apply), "on client, the grant `g`");
+    assert_says(&said(voter, &apply), "0 changed");
+    fs::rename(grants.join("g.yaml"), grants.join("h.yaml")).unwrap();
+    for line in [&*apply, "grant delete g"] {
+        assert_says(&said(voter, line), "remove it there first");
+    }
+    assert_ne!(status(client, "s", &token), 200);
+    edit(client, &config(client).replace("- { id: g", "# { id: g")).unwrap();
+    done(voter, "grant delete g");
+    assert_ne!(status(client, "s", &token), 200);
+}
+
+#[test]
+fn an_undo_ends_its_tokens_at_a_running_gateway() {
+    let server = upstream();
+    let (gate, [mail, notes]) = start(imported(&server.url()));
+    done(&gate, "grant set mail --label Mine");
+    let undone = import_at(&gate, &["--undo"]);
+    assert!(undone.status.success(), "{}", told(&undone));
+    assert_eq!(status(&gate, "mail", &mail), 401);
+    assert_eq!(status(&gate, "notes", &notes), 401);
+}
+
+#[test]
+fn an_undo_without_the_gateway_revokes_in_the_file_and_fails_for_a_stored_grant() {
+    let server = upstream();
+    let (mut gate, [_, notes]) = start(imported(&server.url()));
+    done(&gate, "grant set mail --label Mine");
+    gate.signal(Signal::INT);
+    gate.wait();
+    let undone = import_at(&gate, &["--undo"]);
+    assert!(!undone.status.success());
+    assert_says(&told(&undone), "these stored grants: mail");
+    assert_says(
+        &told(&import_at(&gate, &["--write"])),
+        "mail: was imported before",
+    );
+    assert_says(&config(&gate), "id: mail-2");
+    assert_eq!(status(&gate.restart_ended(), "notes", &notes), 401);
+}
+
+#[test]
+fn an_undo_finds_the_configuration_of_its_import() {
+    let project = serving(".");
+    project.import(IMPORT).unwrap();
+    project.import(&[FILE, "--undo"]).unwrap();
+    let grants = &project.json("out/tollgate.yaml")["grants"];
+    assert_eq!(grants[0]["revoked"], true);
 }
 
 #[test]
@@ -56,9 +201,11 @@ fn a_mark_reaches_the_clients_other_servers_also_where_an_earlier_import_named_n
     assert_eq!(echo("notes", &notes), None);
     assert_eq!(echo("mail", &mail), None);
     assert_eq!(echo("notes", &notes).as_deref(), Some("rule"));
-    assert_says(&done(&gate, "marks"), "Claude Code");
+    assert_says(&done(&gate, "marks"), "Claude Code (mail)");
     let lines = gate.audit(3, |line| line["client"] == "Claude Code");
     assert_eq!(lines[1]["grant"], "mail");
+    assert_says(&done(&gate, "audit"), "Claude Code (notes)");
+    assert_says(&Tab::open(&gate).page("activity"), "Claude Code (notes)");
 }
 
 #[test]
@@ -85,12 +232,12 @@ fn an_imported_grant_takes_a_stored_policy_and_stays_revoked() {
     assert_eq!(call(&gate, "echo").denial().as_deref(), Some("limit"));
     done(&gate, "grant revoke mail");
     assert_eq!(call(&gate, "echo").status, 401);
-    let deleted = ask(&gate, &["grant", "delete", "mail"]);
-    assert_says(&told(&deleted), "remove it there first");
+    done(&gate, "grant delete mail");
 
     let tab = Tab::open(&gate);
     assert_says(&tab.page("grants/show?name=notes"), "grants/revoke");
     tab.submit("grants/revoke", &[("name", "notes")]);
+    assert!(!config(&gate).contains("sha256:"));
     let gate = gate.restart(Signal::INT);
     assert_eq!(call(&gate, "echo").status, 401);
     let noted = gate.client("notes", &notes).call("echo", json!({}));
@@ -101,32 +248,33 @@ fn an_imported_grant_takes_a_stored_policy_and_stays_revoked() {
 fn an_edit_of_the_file_still_ends_a_grant_that_a_command_has_changed() {
     let server = upstream();
     let (gate, [mail, notes]) = start(imported(&server.url()));
-    let status = |server, token: &Token| gate.client(server, token).call("echo", json!({})).status;
-    let output = ask(&gate, &["grant", "rotate", "mail"]);
+    let status = |server, token: &Token| status(&gate, server, token);
     let rotated = Token {
-        text: String::from_utf8(output.stdout).unwrap().trim().to_owned(),
+        text: leave_entry(&gate, "grant rotate mail").trim().to_owned(),
         sha256: String::new(),
     };
-    done(&gate, "grant revoke notes");
+    leave_entry(&gate, "grant revoke notes");
     assert_eq!(
         [status("mail", &mail), status("mail", &rotated)],
         [401, 200]
     );
 
-    let path = gate.path("tollgate.yaml");
-    let edited = (fs::read_to_string(&path).unwrap())
-        .replace("- id: mail\n", "- id: mail\n    revoked: true\n")
-        .replace("- id: notes\n", "- id: renamed\n");
-    fs::write(&path, edited).unwrap();
-    done(&gate, "reload");
+    let original = config(&gate);
+    let ended = original.replace("- id: mail\n", "- id: mail\n    revoked: true\n");
+    edit(&gate, &ended).unwrap();
+    assert_says(
+        &edit(&gate, &original).unwrap_err(),
+        "`mail`, and cannot revive it",
+    );
     for (server, token) in [("mail", &mail), ("mail", &rotated), ("notes", &notes)] {
         assert_eq!(status(server, token), 401, "{server}");
     }
+    edit(&gate, &ended).unwrap();
     let deleted = ask(&gate, &["grant", "delete", "mail"]);
     assert!(deleted.status.success());
     assert_says(&told(&deleted), "Its first token works again if");
     let refused = ask(&gate, &["grant", "delete", "notes"]);
-    assert_says(&told(&refused), "`renamed` would be again what it is");
+    assert_says(&told(&refused), "`notes` would be again what it is");
     assert_eq!(status("notes", &notes), 401);
 }
 
@@ -134,19 +282,9 @@ fn an_edit_of_the_file_still_ends_a_grant_that_a_command_has_changed() {
 fn a_change_that_the_file_or_a_stored_copy_would_defeat_is_refused() {
     let server = upstream();
     let (gate, _) = start(imported(&server.url()));
-    let import = |arguments: &[&str]| {
-        let mut command = support::program(support::tollgate_binary());
-        command
-            .current_dir(gate.dir.path())
-            .env("HOME", gate.path("home"));
-        command
-            .args(["import", ".mcp.json"])
-            .args(arguments)
-            .output()
-            .unwrap()
-    };
+    let import = |arguments: &[&str]| import_at(&gate, arguments);
     fs::write(gate.path("strict.yaml"), STRICT).unwrap();
-    done(&gate, "grant set mail --label Mine");
+    leave_entry(&gate, "grant set mail --label Mine");
     let refused = import(&["--policy", "mail=strict.yaml"]);
     assert!(!refused.status.success());
     assert_says(&told(&refused), "grant set mail --server mail=NAME");
@@ -178,34 +316,18 @@ fn a_change_that_the_file_or_a_stored_copy_would_defeat_is_refused() {
 fn a_further_grant_does_not_escape_the_policy_that_a_command_has_set() {
     let server = upstream();
     let (gate, _) = start(imported(&server.url()));
-    let import = |arguments: &[&str]| {
-        let mut command = support::program(support::tollgate_binary());
-        command
-            .current_dir(gate.dir.path())
-            .env("HOME", gate.path("home"));
-        told(
-            &command
-                .args(["import", ".mcp.json"])
-                .args(arguments)
-                .output()
-                .unwrap(),
-        )
-    };
+    let import = |arguments: &[&str]| told(&import_at(&gate, arguments));
     fs::write(gate.path("strict.yaml"), STRICT).unwrap();
     done(&gate, "grant set mail --server mail");
     assert_says(&import(&["--undo"]), "restored");
-    assert_says(&import(&[]), "--policy mail=FILE");
     let path = gate.path("tollgate.yaml");
-    let config = fs::read_to_string(&path).unwrap();
-    fs::write(&path, config.replace("- id: mail\n", "- id: other\n")).unwrap();
-    done(&gate, "reload");
     let said = import(&[]);
     assert_says(&said, "--policy mail=FILE");
     assert!(!said.contains("mail: was imported before"), "{said}");
-    for _ in 0..2 {
+    for remark in ["mail: was imported before", "mail: has the policy"] {
         assert_says(
             &import(&["--write", "--policy", "mail=strict.yaml"]),
-            "mail: has the policy",
+            remark,
         );
     }
     assert_says(&fs::read_to_string(&path).unwrap(), "id: mail-2");
@@ -220,43 +342,38 @@ fn a_further_grant_does_not_escape_the_policy_that_a_command_has_set() {
 }
 
 #[test]
-fn an_edit_that_a_stored_copy_ignores_is_named() {
+fn an_entry_that_stays_is_named_until_the_next_command_removes_it() {
     let server = upstream();
     let (gate, [mail, _]) = start(imported(&server.url()));
-    done(&gate, "grant set mail --label Mine");
-    let path = gate.path("tollgate.yaml");
-    let original = fs::read_to_string(&path).unwrap();
-    let hash = daemon::hash::hash_token(mail.text.as_bytes()).to_string();
-    let line = original.lines().find(|line| line.contains(&hash)).unwrap();
-    let both = format!("    token_sha256: [{hash:?}, {:?}]", new_token().sha256);
-    assert!(!told(&ask(&gate, &["status"])).contains("does not count"));
-    for (old, new, advice) in [
-        (line, &*both, "grant rotate mail"),
-        ("mail: allow-all", "mail: null", "grant set mail"),
-    ] {
-        assert_says(&original, old);
-        fs::write(&path, original.replace(old, new)).unwrap();
-        done(&gate, "reload");
-        assert_says(&told(&ask(&gate, &["status"])), advice);
-    }
+    leave_entry(&gate, "grant set mail --label Mine");
+    assert_says(
+        &said(&gate, "status"),
+        "`mail` is stored in the gateway, and is still in",
+    );
+    edit(
+        &gate,
+        &config(&gate).replace("notes: allow-all", "notes: null"),
+    )
+    .unwrap();
+    assert_says(&said(&gate, "grant set mail --label Mine"), "has moved");
+    assert!(!said(&gate, "status").contains("is still in"));
+    assert_eq!(status(&gate, "mail", &mail), 200);
 }
 
 #[test]
 fn a_revocation_by_label_reaches_a_copy_that_is_not_active() {
     let server = upstream();
     let (gate, [mail, _]) = start(imported(&server.url()));
-    done(&gate, "grant set mail --label Mine");
-    let path = gate.path("tollgate.yaml");
-    let original = fs::read_to_string(&path).unwrap();
-    fs::write(&path, original.replace("- id: mail\n", "- id: renamed\n")).unwrap();
-    done(&gate, "reload");
-    done(&gate, "grant revoke --label Mine");
-    fs::write(&path, original).unwrap();
-    done(&gate, "reload");
-    assert_eq!(
-        gate.client("mail", &mail).call("echo", json!({})).status,
-        401
-    );
+    leave_entry(&gate, "grant set mail --label Mine");
+    let original = config(&gate);
+    edit(
+        &gate,
+        &original.replace("- id: mail\n", "- id: mail\n    revoked: true\n"),
+    )
+    .unwrap();
+    leave_entry(&gate, "grant revoke --label Mine");
+    edit(&gate, &original).unwrap();
+    assert_eq!(status(&gate, "mail", &mail), 401);
 }
 
 #[test]
@@ -280,37 +397,30 @@ fn the_gateway_starts_without_the_masks_of_an_import() {
 #[test]
 fn no_edit_of_the_file_takes_back_what_a_command_has_restricted() {
     let server = upstream();
-    let (gate, [mail, notes]) = start(imported(&server.url()));
-    done(&gate, "grant set mail --server mail");
-    done(&gate, "grant revoke notes");
-    let path = gate.path("tollgate.yaml");
-    let original = fs::read_to_string(&path).unwrap();
+    let (mut gate, [mail, notes]) = start(imported(&server.url()));
+    leave_entry(&gate, "grant set mail --server mail");
+    leave_entry(&gate, "grant revoke notes");
+    let original = config(&gate);
     let other = new_token();
     let hash = daemon::hash::hash_token(mail.text.as_bytes()).to_string();
-    for (old, new, is_served) in [
-        ("(imported from", "(mine from", true),
-        ("- id: ", "- id: renamed-", false),
-        (&*hash, &*other.sha256, false),
-        (
-            "- id: mail\n",
-            "- id: mail\n    expires: 2020-01-01T00:00:00Z\n",
-            false,
-        ),
-        ("- id: ", "- id: ", true),
+    for (old, new) in [
+        ("mail: allow-all", "notes: allow-all"),
+        ("(imported from", "(mine from"),
+        ("- id: ", "- id: renamed-"),
+        (&*hash, &*other.sha256),
     ] {
         assert_says(&original, old);
-        fs::write(&path, original.replace(old, new)).unwrap();
-        done(&gate, "reload");
-        let call = |server, token: &Token| gate.client(server, token).call("echo", json!({}));
-        assert_eq!(call("notes", &notes).status, 401, "{new}");
-        assert_eq!(call("mail", &other).status, 401, "{new}");
-        let reply = call("mail", &mail);
-        if is_served {
-            assert_eq!(reply.denial().as_deref(), Some("no_policy"), "{new}");
-        } else {
-            assert_eq!(reply.status, 401, "{new}");
-        }
+        let refusal = edit(&gate, &original.replace(old, new)).unwrap_err();
+        assert_says(&refusal, "the grant `mail` is stored");
+        gate = gate.restart(Signal::INT);
+        assert_eq!(status(&gate, "notes", &notes), 401, "{new}");
+        assert_eq!(status(&gate, "mail", &other), 401, "{new}");
+        let reply = gate.client("mail", &mail).call("echo", json!({}));
+        assert_eq!(reply.denial().as_deref(), Some("no_policy"), "{new}");
     }
+    let ended = "- id: mail\n    expires: 2020-01-01T00:00:00Z\n";
+    edit(&gate, &config(&gate).replace("- id: mail\n", ended)).unwrap();
+    assert_eq!(status(&gate, "mail", &mail), 401);
 }
 
 #[test]

@@ -1,10 +1,7 @@
 //! What an import does about the servers and grants that earlier imports have made.
 
 use super::{CONFIG, SECRETS, Setup};
-use crate::{
-    cli::import::{server::Server, stored::accepts},
-    hash::hash_token,
-};
+use crate::{cli::import::server::Server, hash::hash_token};
 use proto::grant::is_imported;
 use serde_json::{Value, json};
 
@@ -29,8 +26,7 @@ impl Setup {
                  name one with --policy {written}=FILE"
             );
         }
-        let earlier = self.grants_of(label, None);
-        let mut copies = self.copies_of(&earlier).chain(stored.labelled(label));
+        let mut copies = self.copies_of(label).chain(stored.labelled(label));
         let has_other = |copy: &&proto::admin::Grant| {
             (copy.servers.iter()).any(|own| own.server == name && json!(own.policy) != *policy)
         };
@@ -94,6 +90,25 @@ impl Setup {
         self.remarks.push(remark);
     }
 
+    /// The grants that earlier imports made for an entry: the file's, then those that have moved.
+    pub(super) fn earlier_grants(&self, label: &str) -> impl Iterator<Item = &Value> {
+        let in_file = self.grants_of(label, None).into_iter();
+        let moved = self
+            .moved
+            .iter()
+            .filter(move |grant| grant["label"] == label);
+        in_file.map(|at| &self.known["grants"][at]).chain(moved)
+    }
+
+    /// The id of an entry's grant that has moved, unless the file has the entry's token.
+    fn moved_id(&self, label: &str, token: &str) -> Option<&str> {
+        let hash = hash_token(token.as_bytes()).to_string();
+        let moved = self.moved.iter().find(|grant| grant["label"] == label)?;
+        moved["id"]
+            .as_str()
+            .filter(|_| !self.known_grants.contains_key(&hash))
+    }
+
     /// The positions of the grants that earlier imports made for an entry.
     fn grants_of(&self, label: &str, token: Option<&str>) -> Vec<usize> {
         let hash = token.map(|token| hash_token(token.as_bytes()).to_string());
@@ -122,18 +137,23 @@ impl Setup {
     ) -> anyhow::Result<bool> {
         let mut grants = self.grants_of(label, token);
         grants.retain(|at| self.known["grants"][at]["servers"].get(server).is_some());
+        let stored = token.and_then(|token| {
+            let holder = self
+                .stored
+                .as_ref()
+                .and_then(|stored| stored.holder_of(token));
+            holder
+                .map(|grant| &*grant.id)
+                .or_else(|| self.moved_id(label, token))
+        });
+        if let Some(id) = stored {
+            anyhow::bail!(
+                "--policy cannot change the grant `{id}`, because a command or the dashboard has changed it. Run \
+                 `tollgate policy put NAME {file}` and `tollgate grant set {id} --server {server}=NAME`"
+            );
+        }
         if grants.is_empty() {
             return Ok(false);
-        }
-        if let Some(copy) = self
-            .copies_of(&grants)
-            .find(|copy| token.is_some_and(|token| accepts(copy, token)))
-        {
-            anyhow::bail!(
-                "--policy cannot change the grant `{0}`, because a command or the dashboard has changed it. Run \
-                 `tollgate policy put NAME {file}` and `tollgate grant set {0} --server {server}=NAME`",
-                copy.id
-            );
         }
         let policy = self.policy(server, file);
         for at in grants {
@@ -152,28 +172,29 @@ impl Setup {
         Ok(true)
     }
 
-    /// The stored copies of the grants at these positions.
-    fn copies_of(&self, grants: &[usize]) -> impl Iterator<Item = &proto::admin::Grant> {
-        let ids = grants
-            .iter()
-            .filter_map(|at| self.known["grants"][at]["id"].as_str());
+    /// The stored grants that an entry's have become.
+    fn copies_of(&self, label: &str) -> impl Iterator<Item = &proto::admin::Grant> {
+        let ids = self
+            .earlier_grants(label)
+            .filter_map(|grant| grant["id"].as_str());
         ids.filter_map(|id| self.stored.as_ref()?.copy_of(id))
     }
 
     /// Warns if a command has withdrawn the token of an entry that is imported already.
-    pub(in crate::cli::import) fn check_token(&mut self, entry: &str, token: Option<&str>) {
-        let Some(token) = token else {
+    pub(in crate::cli::import) fn check_token(
+        &mut self,
+        entry: &str,
+        label: &str,
+        token: Option<&str>,
+    ) {
+        let Some((token, stored)) = token.zip(self.stored.as_ref()) else {
             return;
         };
         let hash = hash_token(token.as_bytes()).to_string();
-        let grants: Vec<usize> = self
-            .known_grants
-            .get(&hash)
-            .into_iter()
-            .flatten()
-            .copied()
-            .collect();
-        if self.copies_of(&grants).any(|copy| !accepts(copy, token)) {
+        let in_file = self.known_grants.get(&hash).into_iter().flatten();
+        let mut ids = in_file.filter_map(|at| self.known["grants"][at]["id"].as_str());
+        let is_stored = ids.any(|id| stored.has_id(id)) || self.moved_id(label, token).is_some();
+        if is_stored && stored.holder_of(token).is_none() {
             self.remarks.push(format!(
                 "warning: the gateway no longer accepts the token of `{entry}`: put the token of `tollgate grant \
                  rotate` into its entry, or run this with --undo and then again with --policy"
