@@ -1,6 +1,10 @@
 //! Random changes of operators against a real gateway and a model. After each one, what every caller can do is probed from
 //! outside and must be what the model says. `TOLLGATE_MODEL_SEEDS` sets the number of runs.
 
+mod fleet;
+mod grants;
+mod in_cluster;
+
 use rustix::process::Signal;
 use serde_json::{Value, json};
 use support::{
@@ -515,10 +519,13 @@ impl World {
     }
 }
 
+fn seeds() -> u64 {
+    std::env::var("TOLLGATE_MODEL_SEEDS").map_or(3, |seeds| seeds.parse().unwrap())
+}
+
 #[test]
 fn after_every_change_each_caller_can_do_what_the_model_says() {
-    let seeds = std::env::var("TOLLGATE_MODEL_SEEDS").map_or(3, |seeds| seeds.parse().unwrap());
-    for seed in 0..seeds {
+    for seed in 0..seeds() {
         println!("seed {seed}");
         let (mut rng, mut world) = (Rng::new(seed), World::start());
         for _ in 0..STEPS {

@@ -109,7 +109,8 @@ pub fn four_patient(files: &str) -> Vec<Node> {
     })
 }
 
-fn four_with(files: &str, prepare: impl FnMut(&mut Node)) -> Vec<Node> {
+/// Starts them after `prepare` has changed each.
+pub fn four_with(files: &str, prepare: impl FnMut(&mut Node)) -> Vec<Node> {
     let ports = [free_port(), free_port(), free_port()];
     let mut nodes = vec![
         Node::new("a", "voter", Some(ports[0]), &[ports[1], ports[2]], files),
