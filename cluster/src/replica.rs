@@ -7,6 +7,8 @@
 mod api;
 mod check;
 mod completion;
+mod disk_health;
+mod disks;
 mod hashes;
 mod images;
 mod leader;
@@ -31,6 +33,7 @@ use crate::{
     wire::{Extra, HASH_EVERY, LogPosition, Request, Response},
 };
 use check::MessageCheck;
+use disks::Disks;
 use hashes::Hashes;
 use images::Images;
 use lowered::LoweredLimits;
@@ -70,6 +73,7 @@ pub struct Replica {
     recalls: LeaseRecalls,
     lowered: LoweredLimits,
     hashes: Hashes,
+    disks: Disks,
     /// The effects that the next `poll` returns.
     effects: Effects,
     /// Numbers of the last write issued and of the last one known to be on disk.
@@ -199,6 +203,7 @@ impl Replica {
         let last_recovered = (log.last_index(), log.last_term());
         Ok(Self {
             settings,
+            disks: Disks::new(raft.raft.term),
             raft,
             machine,
             clock,
@@ -247,6 +252,7 @@ impl Replica {
             return;
         }
         self.tick_raft(now);
+        self.watch_disk(now);
         self.request_clocks(now);
         self.clock.check_again(now);
         self.machine.sweep();
@@ -257,9 +263,12 @@ impl Replica {
     pub fn handle_request(&mut self, from: NodeId, id: u64, request: Request, now: Now) {
         let requester = Requester { node: from, id };
         self.proposals.waiting += 1;
-        if matches!(request, Request::Members) {
-            let members = self.members();
-            return self.respond(requester, members);
+        match request {
+            Request::Members => return self.respond(requester, self.members()),
+            Request::FailingDisks => {
+                return self.respond(requester, Response::FailingDisks(self.failing_disks()));
+            }
+            _ => {}
         }
         if self.is_stopped() || self.leadership.is_none() || !self.leads() {
             let leader = self.leader().filter(|leader| *leader != self.settings.node);
@@ -303,8 +312,22 @@ impl Replica {
                 persist.must_sync = true;
             });
         }
+        if let Some(persist) = &self.effects.persist {
+            self.disks.own.issued(persist.number, persist.must_sync);
+        }
         let is_something = !self.effects.is_empty();
         is_something.then(|| std::mem::take(&mut self.effects))
+    }
+
+    /// Takes the place of `poll` while the driver can queue no more writes. A voter whose disk hangs
+    /// must still say so, and refer nodes to the leader.
+    pub fn poll_without_disk(&mut self) -> Option<Effects> {
+        let effects = Effects {
+            extras: std::mem::take(&mut self.effects.extras),
+            responses: std::mem::take(&mut self.effects.responses),
+            ..Effects::default()
+        };
+        (!effects.is_empty() && !self.is_stopped()).then_some(effects)
     }
 
     /// The latest time for the next `poll` if neither a tick nor an input comes first, boot clock nanoseconds.
@@ -343,6 +366,7 @@ impl Replica {
             commands: self.commands,
             clock_offset_ms: self.clock.offset_from_median_ms(now),
             clock_problem: self.clock.problem().is_some(),
+            failing_disks: self.failing_disks(),
         }
     }
 
@@ -457,6 +481,8 @@ impl Replica {
                 }
             }
             Extra::Hash { index, hash } => self.compare_hashes((index, from, hash)),
+            Extra::DiskFailing => self.peer_disk_fails(from, now),
+            Extra::CanWrite => self.disks.peer_can_write(from, now),
         }
     }
 
@@ -510,9 +536,11 @@ impl Replica {
             .map_or(0, |since| now.boot_ns.saturating_sub(since));
         let may_stand = self.issued == self.durable
             && !self.is_resigning
+            && self.disk_may_campaign(leaderless_ns)
             && self
                 .clock
                 .may_campaign(leaderless_ns, self.machine.now_ms(), now);
+        let raft = &mut self.raft.raft;
         if raft.state != StateRole::Leader && !may_stand {
             // The timer continues far enough to vote for others, but not far enough to campaign.
             raft.set_randomized_election_timeout(most - 1);
@@ -523,7 +551,7 @@ impl Replica {
             raft.election_elapsed = 0;
         }
         let stood = raft.state != StateRole::Leader;
-        if self.raft.tick() && stood {
+        if !self.prolong_election() && self.raft.tick() && stood {
             self.elections += 1;
         }
         self.update_leadership(now);
@@ -651,6 +679,7 @@ impl Replica {
             return;
         }
         self.durable = self.durable.max(number.min(self.issued));
+        self.disks.own.persisted(self.durable);
         let mut ready = None;
         while let Some((_, number)) = self
             .readies

@@ -37,6 +37,8 @@ pub const CONSOLE_RULES: u32 = 5;
 /// The version of the rules since which approvals have details, several resources change at once, and departures and
 /// marks are kept.
 pub const DETAILS_RULES: u32 = 6;
+/// The version of the rules since which voters report failing disks.
+pub const DISK_RULES: u32 = 7;
 pub const DEFINITIONS_MAX: usize = 512;
 /// Bytes of resources in one page of the control plane, unless a single one is larger.
 pub const PAGE_BYTES: usize = 1 << 20;
@@ -143,6 +145,8 @@ pub enum Request {
     /// Has the leader recall what nodes hold of a counter. Their answers also report what they have
     /// spent. It writes nothing to the log.
     Recall(CounterKey),
+    /// The voters whose disks are too slow to lead. Any voter responds, without waiting for a disk.
+    FailingDisks,
 }
 
 impl Request {
@@ -157,6 +161,7 @@ impl Request {
             | Request::Release { .. }
             | Request::Losses
             | Request::Recall(_) => ALLOWANCE_RULES,
+            Request::FailingDisks => DISK_RULES,
             Request::Location(_) | Request::Locate(_) => LOCATION_RULES,
             Request::Approval(change) if change.has_details() => DETAILS_RULES,
             Request::DetailedApprovals(_)
@@ -414,6 +419,8 @@ pub enum Response {
     },
     /// To [`Request::Losses`].
     Losses(Vec<Loss>),
+    /// To [`Request::FailingDisks`].
+    FailingDisks(Vec<NodeId>),
 }
 
 /// What voters send each other outside Raft; may be lost.
@@ -436,6 +443,11 @@ pub enum Extra {
         /// The hash of the machine.
         hash: u64,
     },
+    /// The sender's disk is too slow to lead. It is repeated while that lasts, and only sent to
+    /// voters that know [`DISK_RULES`].
+    DiskFailing,
+    /// Answers the leader's [`Extra::DiskFailing`]: the sender writes in time.
+    CanWrite,
 }
 
 /// What a leader sends without a request.

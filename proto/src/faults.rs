@@ -118,10 +118,20 @@ pub enum Fault {
     /// Holder: calls wait for a node that is known to be silent. Caught by: no call waits for a
     /// silent node.
     SilentHolderAwaited,
+    /// Replica: a leader whose disk is failing keeps the lead. Caught by: a healthy majority serves.
+    FailingLeaderStays,
+    /// Replica: a voter whose disk is failing stands for election like any other. Caught by: a
+    /// failing disk does not lead.
+    FailingVoterStands,
+    /// Replica: a leader whose disk is failing hands over to any voter. Caught by: the lead does not
+    /// go round in circles.
+    FailingSuccessorInvited,
+    /// Replica: a voter tells nobody about its disk. Caught by: every voter names the failing disks.
+    FailingDiskUntold,
 }
 
 impl Fault {
-    pub const ALL: [Fault; 47] = [
+    pub const ALL: [Fault; 51] = [
         Fault::MergeWithoutWindowCheck,
         Fault::RetryGrantsTwice,
         Fault::UncappedGrant,
@@ -169,6 +179,10 @@ impl Fault {
         Fault::ResetForgetsHeld,
         Fault::LoweredMaxNotRepeated,
         Fault::SilentHolderAwaited,
+        Fault::FailingLeaderStays,
+        Fault::FailingVoterStands,
+        Fault::FailingSuccessorInvited,
+        Fault::FailingDiskUntold,
     ];
 }
 

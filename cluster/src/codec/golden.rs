@@ -640,6 +640,10 @@ fn exchanges_of_rules_7() -> Vec<(Request, Response)> {
         ),
         (Request::Losses, Response::Losses(vec![loss])),
         (Request::Recall(KEY), Response::Done { at: AT }),
+        (
+            Request::FailingDisks,
+            Response::FailingDisks(vec![NodeId(2)]),
+        ),
     ]
 }
 
@@ -682,6 +686,14 @@ pub(super) fn samples() -> Vec<(String, Vec<u8>)> {
         unix_ms: AT.now_ms,
     };
     add("extra clock".to_owned(), &|b| put_extra(b, &clock));
+    for (name, extra) in [
+        ("failing", Extra::DiskFailing),
+        ("can write", Extra::CanWrite),
+    ] {
+        add(format!("extra {name} of rules 7"), &|b| {
+            put_extra(b, &extra)
+        });
+    }
     for (number, request) in requests().iter().enumerate() {
         add(format!("request {number}"), &|b| {
             put_request(b, 300, request)

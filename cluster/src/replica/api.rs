@@ -140,4 +140,6 @@ pub struct Figures {
     pub clock_offset_ms: i64,
     /// The leader waits for `tollgate cluster accept-clock`.
     pub clock_problem: bool,
+    /// The voters whose disks are too slow to lead, as far as this one knows.
+    pub failing_disks: Vec<NodeId>,
 }

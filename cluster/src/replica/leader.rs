@@ -153,6 +153,9 @@ impl Replica {
                 let members = self.members();
                 self.respond(requester, members);
             }
+            Request::FailingDisks => {
+                self.respond(requester, Response::FailingDisks(self.failing_disks()));
+            }
             Request::Operate(_) | Request::Recall(_) if role != Role::Voter => {
                 self.respond(requester, Response::Forbidden)
             }
@@ -452,7 +455,7 @@ impl Replica {
             if self.settings.faults.has(Fault::InvitationDropped) {
                 return;
             }
-            return self.transfer_leadership();
+            return self.transfer_leadership(|_| true);
         }
         self.plan_membership(now);
         if self.maintained_ns.saturating_add(MAINTENANCE_INTERVAL_NS) > now.boot_ns {
@@ -461,8 +464,10 @@ impl Replica {
         self.maintained_ns = now.boot_ns;
         self.repeat_lowered(now);
         if self.clock.problem().is_some()
-            && let Some(target) =
-                self.transfer_target(|node| self.clock.is_trusted(node, self.machine.now_ms(), now))
+            && let Some(target) = self.transfer_target(|node| {
+                !self.disks.is_failing(node)
+                    && self.clock.is_trusted(node, self.machine.now_ms(), now)
+            })
         {
             // A voter with a trusted clock can continue, while this one would have to wait for the operator.
             self.raft.transfer_leader(target.0);

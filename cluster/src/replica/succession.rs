@@ -20,7 +20,7 @@ impl Replica {
     /// voter leads, and this one does not stand for election any more.
     pub fn resign(&mut self) {
         self.is_resigning = true;
-        self.transfer_leadership();
+        self.transfer_leadership(|_| true);
     }
 
     /// Stands for election if there is a reason to. Returns whether Raft has more to do then.
@@ -51,7 +51,7 @@ impl Replica {
 
     /// Invites a voter to lead, and repeats that, because the message may be lost. After an election timeout Raft gives
     /// the transfer up, and the next one goes to another voter, if there is one.
-    pub(super) fn transfer_leadership(&mut self) {
+    pub(super) fn transfer_leadership(&mut self, will_do: impl Fn(NodeId) -> bool) {
         let raft = &mut self.raft.raft;
         if let Some(target) = raft.lead_transferee {
             let matched = raft.prs().get(target).map(|progress| progress.matched);
@@ -60,14 +60,14 @@ impl Replica {
             }
             return;
         }
-        let target = self.transfer_target(|node| Some(node) != self.invited);
-        if let Some(target) = target.or_else(|| self.transfer_target(|_| true)) {
+        let target = self.transfer_target(|node| will_do(node) && Some(node) != self.invited);
+        if let Some(target) = target.or_else(|| self.transfer_target(will_do)) {
             self.invited = Some(target);
             self.raft.transfer_leader(target.0);
         }
     }
 
-    /// The most up-to-date voter that satisfies the condition.
+    /// The most up-to-date voter that satisfies the condition. A failing disk is the last choice.
     pub(super) fn transfer_target(&self, will_do: impl Fn(NodeId) -> bool) -> Option<NodeId> {
         if self.is_stopped() || !self.leads() {
             return None;
@@ -83,7 +83,7 @@ impl Replica {
             .filter(|node| {
                 **node != self.settings.node && self.has_caught_up(**node) && will_do(**node)
             })
-            .max_by_key(|node| matched(node))
+            .max_by_key(|node| (!self.disks.is_failing(**node), matched(node)))
             .copied()
     }
 }

@@ -237,6 +237,9 @@ impl World {
             self.note(Scene::RolledBack);
         }
         self.trace(|| format!("node {host} call {id} refused {denial:?}"));
+        if let Some(plan) = self.plan.failing {
+            return self.failing_refused(plan, denial, call.read_true_ns);
+        }
         if self.plan.is_calm {
             return self.calm_refused(call.charges[0].1, denial);
         }

@@ -56,6 +56,13 @@ impl Log {
     }
 }
 
+/// Until a time, each sync takes this long.
+#[derive(Clone, Copy, Default)]
+pub struct Failure {
+    pub sync_ns: u64,
+    pub until_ns: u64,
+}
+
 #[derive(Default)]
 pub struct Disk {
     durable: Log,
@@ -67,9 +74,19 @@ pub struct Disk {
     images: BTreeMap<(u64, u64), Chunks>,
     /// When the last queued write will be complete.
     pub busy_until_ns: u64,
+    pub failure: Failure,
 }
 
 impl Disk {
+    /// How long a write waits for its sync, if the disk is failing. As in the driver, all writes
+    /// that arrive during one sync share the next.
+    pub fn failing_ns(&self, true_ns: u64) -> Option<u64> {
+        let Failure { sync_ns, until_ns } = self.failure;
+        let busy_ns = self.busy_until_ns.saturating_sub(true_ns);
+        let more_ns = if busy_ns > sync_ns { 0 } else { sync_ns };
+        (true_ns < until_ns).then(|| busy_ns.saturating_add(more_ns).min(until_ns - true_ns))
+    }
+
     /// The disk of the first voter of a new cluster.
     pub fn initialize(&mut self, recovered: &Recovered, manifest: Manifest, chunks: Chunks) {
         self.durable = Log {

@@ -2,7 +2,7 @@
 
 use super::{
     clock::{MS, SECOND},
-    disk::Disk,
+    disk::{Disk, Failure},
     event::Event,
     plan::Disturbance,
     scenes::Scene,
@@ -75,6 +75,7 @@ impl World {
             }
             Disturbance::ClockJump if self.rng.below(10) == 0 => self.operate(Operate::AcceptClock),
             Disturbance::ClockJump => self.clock_jumps(host),
+            Disturbance::SlowDisk if self.plan.has_long_syncs => self.disk_fails(host),
             Disturbance::SlowDisk => {
                 self.note(Scene::SlowDisk);
                 let delay_ns = self.between(SECOND, 6 * SECOND);
@@ -102,6 +103,15 @@ impl World {
         let doublings = (most_ns / least_ns).ilog2() + 1;
         let least_ns = least_ns << self.rng.below(doublings.into());
         (least_ns + self.rng.below(least_ns)).min(most_ns)
+    }
+
+    fn disk_fails(&mut self, host: usize) {
+        self.note(Scene::FailingDisk);
+        let length_ns = self.between(2 * SECOND, 10 * SECOND);
+        self.hosts[host].disk.failure = Failure {
+            sync_ns: self.between(SECOND, 10 * SECOND),
+            until_ns: (self.true_ns + length_ns).min(self.plan.chaos_ns),
+        };
     }
 
     fn partition(&mut self) {

@@ -1,6 +1,6 @@
 //! Events and their queue.
 
-use super::{disk::Chunks, net::Packet};
+use super::{disk::Chunks, failing::FailingPlan, net::Packet};
 use cluster::machine::Manifest;
 use proto::command::NodeId;
 use raft::eraftpb::Message;
@@ -58,6 +58,11 @@ pub enum Event {
     /// The next step of a paced run's incident.
     Incident {
         step: u64,
+    },
+    /// The next step of a run whose disks began to fail this long ago.
+    Failing {
+        plan: FailingPlan,
+        ms: u64,
     },
     /// The next call that uses up the limit of a paced run.
     Drain,

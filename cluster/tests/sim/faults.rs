@@ -7,6 +7,7 @@ use super::{
     },
     calm::{FITTING_IS_ADMITTED, SLOW_LEADER_IS_KEPT},
     check::{ALL_OR_NOTHING, STRAY_IS_NAMED},
+    failing::{DOES_NOT_LEAD, MAJORITY_SERVES, NAMED, NO_CIRCLES},
     idle::NOT_SHOWN,
     marks::NO_MARK_MISSED,
     paced::{BOUNDED_LOSS, ELECTION_DENIES_NOBODY, Incident, LOWERED, NO_VAIN_WAIT, TRUE_DENIAL},
@@ -23,7 +24,7 @@ const NOTHING_TWICE: &str = "spent + returned + bucket <= granted";
 const ONLY_RETURNS: &str = "only what was returned is credited";
 
 /// The fault, the disturbances that it needs to do harm, and the invariant that must detect it.
-const TABLE: [(Fault, &[Disturbance], &str); 47] = [
+const TABLE: [(Fault, &[Disturbance], &str); 51] = [
     (
         Fault::ReturnWithoutTaking,
         &[],
@@ -159,6 +160,10 @@ const TABLE: [(Fault, &[Disturbance], &str); 47] = [
     (Fault::ResetForgetsHeld, &[], "nothing is leased past max"),
     (Fault::LoweredMaxNotRepeated, &[], LOWERED),
     (Fault::SilentHolderAwaited, &[], NO_VAIN_WAIT),
+    (Fault::FailingLeaderStays, &[], MAJORITY_SERVES),
+    (Fault::FailingVoterStands, &[], DOES_NOT_LEAD),
+    (Fault::FailingSuccessorInvited, &[], NO_CIRCLES),
+    (Fault::FailingDiskUntold, &[], NAMED),
 ];
 
 /// Some invariants are checked in one kind of run only, so the other seeds need not be run.
@@ -171,6 +176,7 @@ fn can_show(plan: &Plan, fault: Fault, invariant: &str) -> bool {
         BOUNDED_LOSS => plan.incident == Some(Incident::Crashes),
         LOWERED => plan.incident == Some(Incident::Lowered),
         FITTING_IS_ADMITTED | SLOW_LEADER_IS_KEPT => plan.is_calm,
+        MAJORITY_SERVES | DOES_NOT_LEAD | NO_CIRCLES | NAMED => plan.failing.is_some(),
         _ => true,
     }
 }

@@ -2,10 +2,11 @@
 
 use super::{
     clock::{MS, SECOND},
+    failing::FailingPlan,
     net::Weather,
     paced::{self, Incident},
 };
-use cluster::{clock::MARK_INTERVAL_MS, rng::Rng};
+use cluster::{clock::MARK_INTERVAL_MS, rng::Rng, wire::DISK_RULES};
 use proto::{
     command::RULES_VERSION,
     limit::{CounterKey, Identity, Window, lease::Subject, ledger::Bounds},
@@ -129,6 +130,10 @@ pub struct Plan {
     pub is_calm: bool,
     /// Callers pause between their calls, and this is the only thing that fails.
     pub incident: Option<Incident>,
+    /// Disks are very slow or hang, and nothing else fails.
+    pub failing: Option<FailingPlan>,
+    /// [`Disturbance::SlowDisk`] makes a sync take seconds.
+    pub has_long_syncs: bool,
     /// The version of the rules at the start. An upgrade brings the next one.
     pub rules: u32,
     /// No call arrives during this part of the disturbances.
@@ -225,11 +230,14 @@ impl Plan {
             far_ns: pick(&mut rng, &[0, 0, 10, 100]) * MS,
             is_calm: false,
             incident: None,
+            failing: None,
+            has_long_syncs: seed.is_multiple_of(20),
             rules: RULES_VERSION - u32::from(upgrades && rng.below(3) > 0),
             lull_ns: 0..0,
             sleep_ns: 0,
         };
         match seed % 10 {
+            7 if seed % 50 == 47 => plan.failing(&mut rng),
             9 => plan.calm(&mut rng),
             7 => plan.paced(&mut rng),
             3 | 6 => plan.idle(&mut rng),
@@ -309,9 +317,31 @@ impl Plan {
         }
     }
 
+    /// The cluster of a paced run, with a limit that no caller reaches.
+    fn failing(self, rng: &mut Rng) -> Self {
+        let failing = FailingPlan::new(rng);
+        let paced = self.paced(rng);
+        let limit = LimitPlan {
+            window_ms: 86_400_000,
+            max: 20_000,
+            ..paced.limits[0]
+        };
+        Self {
+            limits: vec![limit],
+            incident: None,
+            failing: Some(failing),
+            rules: if failing.is_mixed {
+                DISK_RULES - 1
+            } else {
+                RULES_VERSION
+            },
+            ..paced
+        }
+    }
+
     /// Whether callers give up, and many things fail at once.
     pub fn is_stormy(&self) -> bool {
-        !self.is_calm && self.incident.is_none()
+        !self.is_calm && self.incident.is_none() && self.failing.is_none()
     }
 
     /// What the holder of a key leases from, on a node that has these maxima.

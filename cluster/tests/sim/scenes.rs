@@ -31,6 +31,10 @@ scenes! {
     PausedInCall = "charges made across a pause",
     ClockJumped = "wall clocks that jumped",
     SlowDisk = "disks that were slow",
+    FailingDisk = "disks that took seconds or hung among other disturbances",
+    FailingLeader = "leaders that had to hand over because of their disks",
+    ElectedSlowly = "leaders elected while most disks took seconds",
+    DiskRepaired = "failing disks that recovered",
     ImageFailed = "snapshots that could not be written",
     // Agreement.
     Committed = "entries committed",

@@ -38,6 +38,11 @@ pub fn new_world(plan: Plan) -> World {
     for node in clients {
         world.add_host(node, false, Disk::default());
     }
+    if world.plan.failing.is_some_and(|plan| plan.is_mixed) {
+        for host in &mut world.hosts[1..] {
+            host.rules_max = RULES_VERSION;
+        }
+    }
     for host in 0..world.hosts.len() {
         world.later(0, Event::Start { host });
     }

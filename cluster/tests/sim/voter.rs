@@ -11,7 +11,7 @@ use super::{
 use cluster::{
     machine::{Image, MachineError, Manifest},
     replica::{Effects, Persist, Replica, ReplicaSettings, Stop},
-    wire::{Push, Request, Response},
+    wire::{DISK_RULES, Extra, Push, Request, Response},
 };
 use proto::{command::NodeId, time::Now};
 use raft::eraftpb::{Message, MessageType};
@@ -95,7 +95,12 @@ impl World {
         let mut moved = false;
         for _ in 0..1_000 {
             let now = self.now(host);
-            let Some(effects) = self.voter(host).and_then(|v| v.replica.poll(now)) else {
+            let effects = if self.is_queue_full(host) {
+                self.voter(host).and_then(|v| v.replica.poll_without_disk())
+            } else {
+                self.voter(host).and_then(|v| v.replica.poll(now))
+            };
+            let Some(effects) = effects else {
                 return moved;
             };
             moved = true;
@@ -129,6 +134,16 @@ impl World {
             self.send_raft(host, message);
         }
         for (to, extra) in effects.extras {
+            if matches!(extra, Extra::DiskFailing | Extra::CanWrite)
+                && self
+                    .host_of(to)
+                    .is_some_and(|to| self.hosts[to].rules_max < DISK_RULES)
+            {
+                self.fail(
+                    "a voter can read what it is sent",
+                    format!("{extra:?} to {}", to.0),
+                );
+            }
             self.send(from, to, Packet::Extra(extra));
         }
         if let Some(persist) = effects.persist {
@@ -257,6 +272,8 @@ impl World {
         }
         if persist.compact.is_some() {
             self.note(Scene::Compacted);
+        } else if persist.entries.is_empty() && persist.hard_state.is_none() {
+            self.failing.probed_ns = self.true_ns;
         }
         let must_sync = persist.must_sync;
         let number = persist.number;
@@ -294,6 +311,9 @@ impl World {
 
     /// The duration of a write.
     fn disk_ns(&mut self, host: usize, must_sync: bool) -> u64 {
+        if must_sync && let Some(ns) = self.hosts[host].disk.failing_ns(self.true_ns) {
+            return ns;
+        }
         let is_slow = self.true_ns < self.hosts[host].slow_until_ns;
         match (must_sync, is_slow) {
             (false, false) => 5_000,

@@ -114,6 +114,9 @@ impl World {
             }
             return self.fail(invariant, how + &self.voters_in_words());
         }
+        if let Some(plan) = self.plan.failing {
+            return self.begin_failing(plan);
+        }
         if self.plan.is_calm {
             return self.begin_calm();
         }

@@ -67,3 +67,20 @@ fn a_leader_that_resigned_does_not_stand_again() {
     net.run(100 * TICK_MS);
     assert_eq!(net.replica(former).raft.raft.state, StateRole::Follower);
 }
+
+#[test]
+fn a_voter_whose_disk_is_recovering_helps_to_replace_a_failing_leader_and_is_not_invited() {
+    let mut net = Net::grown(3, 1 << 20);
+    let former = net.leader().unwrap();
+    let recovering = (1..=3).rfind(|node| *node != former).unwrap();
+    // The disk never reports a write with this number.
+    let hang = |replica: &mut Replica| replica.disks.own.issued(u64::MAX, true);
+    net.with(recovering, hang);
+    net.run(4_000);
+    net.with(recovering, |replica| replica.disks.own.persisted(u64::MAX));
+    net.with(former, hang);
+    assert!(is_succeeded(&mut net, former, 5_000 / TICK_MS));
+    let leader = net.leader().unwrap();
+    assert_ne!(leader, recovering);
+    assert!(net.replica(leader).disks.is_failing(NodeId(recovering)));
+}
