@@ -7,7 +7,7 @@
 //! ```
 //!
 //! The loop never waits for a disk: separate threads write the Raft log and the machine's states. While the log's queue
-//! is full, the replica is not polled. A lease client has neither a replica nor a log.
+//! is full, Raft makes no progress. A lease client has neither a replica nor a log.
 
 mod freshness;
 mod members;
@@ -392,6 +392,10 @@ impl Driver {
 
     /// Sends the node's own requests that are due, and publishes its status.
     fn refresh(&mut self, now: Now) {
+        if let Some(voter) = &self.voter {
+            self.freshness
+                .follow_log(voter.replica.machine(), &self.shared);
+        }
         if self.voter.is_none()
             && self.client.session().is_none()
             && self.client.refusal().is_none()
@@ -422,6 +426,17 @@ impl Driver {
             tracing::error!(
                 "no quota can be leased: the wall clock contradicts the cluster's time; see `tollgate cluster status`"
             );
+        }
+        let own = self.shared.info.node;
+        match (
+            is_disk_failing(&self.local, own),
+            is_disk_failing(&local, own),
+        ) {
+            (false, true) => tracing::warn!(
+                "this node cannot write its Raft log in time, and leaves the lead to voters that can: check its disk"
+            ),
+            (true, false) => tracing::info!("this node writes its Raft log in time again"),
+            _ => {}
         }
         self.local = local;
         self.shared.local.send_if_modified(|known| {
@@ -528,12 +543,7 @@ impl Driver {
         let Some(voter) = &mut self.voter else {
             return false;
         };
-        if !voter.writer.has_room() {
-            return false;
-        }
-        let effects = voter.replica.poll(now);
-        voter.is_busy = effects.is_some();
-        match effects {
+        match voter.poll(now) {
             Some(effects) => {
                 self.perform(effects, now);
                 true
@@ -701,6 +711,11 @@ async fn next(from: &mut Option<Incoming>) -> Option<Event> {
 fn must_accept_clock(local: &LocalStatus) -> bool {
     let figures = local.figures.as_ref();
     figures.is_some_and(|figures| figures.leads && figures.clock_problem)
+}
+
+fn is_disk_failing(local: &LocalStatus, node: NodeId) -> bool {
+    let figures = local.figures.as_ref();
+    figures.is_some_and(|figures| figures.failing_disks.contains(&node))
 }
 
 /// The position of a response whose command was committed.

@@ -1,7 +1,11 @@
 //! What the driver of a voter has in addition: the replica and the threads that write its log and states.
 
 use super::{States, Writer, states::Job};
-use crate::{handle::LocalStatus, replica::Replica, transport::SnapshotFile};
+use crate::{
+    handle::LocalStatus,
+    replica::{Effects, Replica},
+    transport::SnapshotFile,
+};
 use proto::{command::NodeId, time::Now};
 use raft::eraftpb::Message;
 use std::{collections::BTreeMap, path::PathBuf};
@@ -23,7 +27,7 @@ pub(crate) struct Voter {
     pub(super) newest: Option<u64>,
     next_status_ns: u64,
     /// The last `poll` returned effects, so there may be more.
-    pub(super) is_busy: bool,
+    is_busy: bool,
 }
 
 impl Voter {
@@ -48,6 +52,16 @@ impl Voter {
             next_status_ns: 0,
             is_busy: true,
         }
+    }
+
+    /// The replica's next effects. They contain a write only if the log's queue has room for it.
+    pub(super) fn poll(&mut self, now: Now) -> Option<Effects> {
+        if !self.writer.has_room() {
+            return self.replica.poll_without_disk();
+        }
+        let effects = self.replica.poll(now);
+        self.is_busy = effects.is_some();
+        effects
     }
 
     /// When the replica must be called, boot clock nanoseconds.

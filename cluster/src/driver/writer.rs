@@ -17,7 +17,7 @@ use std::{
 };
 use tokio::sync::mpsc;
 
-/// Most writes that wait for the disk. While there are that many, the replica is not polled.
+/// Most writes that wait for the disk. While there are that many, Raft makes no progress.
 const QUEUED_MAX: usize = 256;
 /// Most writes, and bytes of their entries, that are merged into one.
 const MERGED_MAX: usize = 128;

@@ -30,13 +30,38 @@ pub(super) async fn status(handle: &Handle) -> Result<Status, String> {
     // The leader reports once its disk has what is committed.
     let local = handle.local();
     let disk = local.slow_sync.or(local.slow_commit).unwrap_or_default();
-    match timeout(LEADER_WAIT + (2 * disk).min(DISK_WAIT_MAX), handle.status()).await {
-        Ok(Ok(status)) => Ok(status),
-        _ => Err(missing_voters(&members).unwrap_or_else(|| {
-            "no leader replies: the voters are electing one, or some of them do not reach each other"
-                .to_owned()
-        })),
+    let patience = LEADER_WAIT + (2 * disk).min(DISK_WAIT_MAX);
+    let (status, failing) = tokio::join!(timeout(patience, handle.status()), failing_disks(handle));
+    if let Ok(Ok(status)) = status {
+        return Ok(status);
     }
+    Err(missing_voters(&members).unwrap_or_else(|| match failing {
+        Some(names) => format!("no leader replies, and {names} cannot write in time"),
+        None => "no leader replies: the voters are electing one, or some of them do not reach each other"
+            .to_owned(),
+    }))
+}
+
+/// What an operator should know about slow disks, with what to do.
+pub(super) async fn slow_disk(handle: &Handle) -> Option<String> {
+    let failing = failing_disks(handle).await.map(|names| {
+        format!(
+            "{names} cannot write in time, and will not lead while a majority of the voters can: \
+             repair or replace the disk under `cluster.data_dir` there"
+        )
+    });
+    let sentences = handle.local().slow_disk().into_iter().chain(failing);
+    sentences.reduce(|first, second| format!("{first}. {second}"))
+}
+
+/// The names of the voters whose disks are too slow to lead, if any are known.
+async fn failing_disks(handle: &Handle) -> Option<String> {
+    let nodes = handle.failing_disks(LEADER_WAIT).await.ok()?;
+    let members = handle.members().await;
+    let failing = members.iter().filter(|member| nodes.contains(&member.node));
+    let mut names: Vec<String> = failing.map(names::member).collect();
+    names.sort();
+    (!names.is_empty()).then(|| names.join(", "))
 }
 
 /// Why no quota can be leased from a cluster with this status, and what to do.

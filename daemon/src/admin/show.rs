@@ -25,9 +25,10 @@ const UNRESOLVED_MAX: usize = 20;
 const HASH_CHARS: usize = "sha256:".len() + 8;
 
 pub(super) async fn status(state: &AdminState, stops: Vec<admin::stop::Stop>) -> Status {
-    let (used_up, lost, node) = tokio::join!(
+    let (used_up, lost, slow_disk, node) = tokio::join!(
         limits::used_up(&state.cluster),
         limits::losses(&state.cluster),
+        quorum::slow_disk(&state.cluster),
         node(state)
     );
     let view = state.views.load();
@@ -47,7 +48,6 @@ pub(super) async fn status(state: &AdminState, stops: Vec<admin::stop::Stop>) ->
     );
     let draining = state.draining.load(Relaxed);
     let audit = &state.audit;
-    let slow_disk = state.cluster.local().slow_disk();
     Status {
         version: env!("CARGO_PKG_VERSION").to_owned(),
         pid: std::process::id(),

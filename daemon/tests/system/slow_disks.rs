@@ -1,4 +1,5 @@
-//! Gateways whose syncs take 500 ms: they deny nothing, and name their disks.
+//! Gateways whose syncs take 500 ms deny nothing, and name their disks. A leader whose disk hangs
+//! hands over.
 
 use serde_json::{Value, json};
 use std::{fs, thread::scope, time::Duration};
@@ -37,11 +38,20 @@ impl Disks {
         let mut command = program(tollgate_binary());
         command.env("LD_PRELOAD", self.0.path().join("slow_sync.so"));
         command.env("SLOW_SYNC_FILE", self.0.path().join("slow"));
+        command.env("HUNG_SYNC_FILE", self.0.path().join("hung"));
         Gate::start_by(command, &node.config)
     }
 
     fn become_slow(&self) {
         fs::write(self.0.path().join("slow"), []).unwrap();
+    }
+
+    fn hang(&self) {
+        fs::write(self.0.path().join("hung"), []).unwrap();
+    }
+
+    fn stop_hanging(&self) {
+        fs::remove_file(self.0.path().join("hung")).unwrap();
     }
 }
 
@@ -70,6 +80,32 @@ fn node(
     let on_disk = format!("{}/data", node.state.path().display());
     node.config = node.config.replace(&on_disk, data.path().to_str().unwrap());
     (node, data)
+}
+
+/// The voters a, b and c and the lease client d, each on its disk.
+fn cluster(disks: [&Disks; 4], files: &str) -> ([(Node, TempDir); 4], Vec<Gate>) {
+    let first = free_port();
+    let nodes = [
+        node("a", "voter", Some(first), &[], files),
+        node("b", "voter", Some(free_port()), &[first], files),
+        node("c", "voter", Some(free_port()), &[first], files),
+        node("d", "client", None, &[first], files),
+    ];
+    nodes[0].0.init();
+    let mut gates = vec![disks[0].start(&nodes[0].0, None)];
+    for (at, role) in [(1, "voter"), (2, "voter"), (3, "client")] {
+        gates.push(disks[at].start(&nodes[at].0, Some((&gates[0], role))));
+    }
+    eventually("three vote", || {
+        let status = ask(&gates[0], &["cluster", "status", "--json"]);
+        let status: Value = serde_json::from_slice(&status.stdout).unwrap_or_default();
+        let members = status["led"]["members"].as_array();
+        members.is_some_and(|all| all.len() == 4 && all.iter().all(|m| m["learner"] == false))
+    });
+    for gate in &gates {
+        eventually("it is ready", || ask(gate, &["status"]).status.success());
+    }
+    (nodes, gates)
 }
 
 /// Calls once with each token, through the gateways in turn and at every moment of a sync. Returns the denials.
@@ -117,30 +153,55 @@ fn one_node_that_starts_on_a_slow_disk_denies_no_first_call() {
 fn three_voters_whose_disks_become_slow_deny_no_first_call_and_neither_does_their_lease_client() {
     let (upstream, disks) = (upstream(), Disks::new());
     let tokens: Vec<Token> = (0..CALLS / 3 * 4).map(|_| new_token()).collect();
-    let (files, first) = (files(&upstream.url(), &tokens), free_port());
-    let nodes = [
-        node("a", "voter", Some(first), &[], &files),
-        node("b", "voter", Some(free_port()), &[first], &files),
-        node("c", "voter", Some(free_port()), &[first], &files),
-        node("d", "client", None, &[first], &files),
-    ];
-    nodes[0].0.init();
-    let mut gates = vec![disks.start(&nodes[0].0, None)];
-    for ((node, _), role) in nodes[1..].iter().zip(["voter", "voter", "client"]) {
-        gates.push(disks.start(node, Some((&gates[0], role))));
-    }
-    eventually("three vote", || {
-        let status = ask(&gates[0], &["cluster", "status", "--json"]);
-        let status: Value = serde_json::from_slice(&status.stdout).unwrap_or_default();
-        let members = status["led"]["members"].as_array();
-        members.is_some_and(|all| all.len() == 4 && all.iter().all(|m| m["learner"] == false))
-    });
-    for gate in &gates {
-        eventually("it is ready", || ask(gate, &["status"]).status.success());
-    }
+    let (_nodes, gates) = cluster([&disks; 4], &files(&upstream.url(), &tokens));
     disks.become_slow();
     assert_eq!(first_calls(&gates, &tokens), [""; 0]);
     assert_eq!(upstream.recorder().count("echo"), tokens.len());
     assert_names_its_disk(&gates[1], "a sync of this node's Raft log takes");
     assert_names_its_disk(&gates[3], "a commit takes up to");
+}
+
+#[test]
+fn a_leader_whose_disk_hangs_hands_over_and_every_node_names_it_until_it_recovers() {
+    let upstream = upstream();
+    let disks = [(); 4].map(|()| Disks::new());
+    let tokens: Vec<Token> = (0..4).map(|_| new_token()).collect();
+    let (_nodes, mut gates) = cluster(disks.each_ref(), &files(&upstream.url(), &tokens));
+    let leads = |gate: &Gate| {
+        let status = ask(gate, &["status", "--json"]);
+        let status: Value = serde_json::from_slice(&status.stdout).unwrap_or_default();
+        status["node"]["leads"] == true
+    };
+    let mut leader = None;
+    eventually("one leads", || {
+        leader = gates.iter().position(leads);
+        leader.is_some()
+    });
+    let leader = leader.unwrap();
+    let former = gates.remove(leader);
+
+    disks[leader].hang();
+    // An idle leader writes nothing. This call makes it try, and may be denied.
+    first_calls(&gates, &tokens[..1]);
+    eventually("another voter leads", || gates.iter().any(leads));
+    let words = format!(
+        "{} cannot write in time, and will not lead",
+        ["a", "b", "c"][leader]
+    );
+    for gate in gates.iter().chain([&former]) {
+        for command in [&["status"][..], &["cluster", "status"]] {
+            eventually("the node has a leader, and names the disk", || {
+                let output = ask(gate, command);
+                output.status.success() && told(&output).contains(&words)
+            });
+        }
+    }
+    assert_eq!(first_calls(&gates, &tokens[1..]), [""; 0]);
+
+    disks[leader].stop_hanging();
+    within(3 * PATIENCE, "the disk is no longer named", || {
+        pause(Duration::from_millis(500));
+        let output = ask(&gates[0], &["status"]);
+        output.status.success() && !told(&output).contains(&words)
+    });
 }

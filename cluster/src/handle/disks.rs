@@ -1,0 +1,25 @@
+//! Which voters cannot write in time.
+
+use super::{Handle, error_of};
+use crate::{
+    error::Error,
+    wire::{DISK_RULES, Request, Response},
+};
+use proto::command::NodeId;
+use std::time::Duration;
+
+impl Handle {
+    /// The voters whose disks are too slow to lead. A voter knows them, and a lease client asks
+    /// one, which need not lead.
+    pub async fn failing_disks(&self, patience: Duration) -> Result<Vec<NodeId>, Error> {
+        if let Some(figures) = self.local().figures {
+            return Ok(figures.failing_disks);
+        }
+        let until_ns = self.deadline_ns(patience);
+        self.require_rules(DISK_RULES, patience).await?;
+        match self.send_request(Request::FailingDisks, until_ns).await? {
+            Response::FailingDisks(nodes) => Ok(nodes),
+            other => Err(error_of(other)),
+        }
+    }
+}
