@@ -3,6 +3,8 @@
 //! A [`Handle`] sends requests to the leader, whoever leads. Each request has a timeout and may end as
 //! [`Error::Unreachable`]. Requests are idempotent, so one without a response can be sent again.
 
+mod control;
+mod disks;
 mod leases;
 mod locations;
 mod results;
@@ -17,6 +19,7 @@ pub use crate::{
     settings::{Clock, Settings, SyncObserver, Timing},
     transport::{RelayStream, Relayed},
 };
+pub use control::{ControlState, OutOfTouch};
 pub use leases::{lease_reply, lease_requests};
 pub use results::{ControlFreshness, Failure, KnownMember, LeaseReply, LocalStatus, OperateResult};
 pub(crate) use shared::{DriverRequest, NodeInfo, Shared};
@@ -98,8 +101,11 @@ impl Handle {
             authority: None,
             connections: Watcher::default(),
         };
+        let shared = Shared::new(known, Arc::new(move || now), now);
+        // Without a cluster there is nothing to read.
+        lock(&shared.applied).is_recovered = true;
         Self {
-            shared: Arc::new(Shared::new(known, Arc::new(move || now), now)),
+            shared: Arc::new(shared),
             driver: None,
         }
     }
@@ -243,7 +249,7 @@ impl Handle {
     }
 
     /// This node's copy of the control plane. The node refreshes it about once per second, and at once when the leader
-    /// announces a change.
+    /// announces a change. Ask [`Handle::control_state`] before you conclude anything from an absence.
     pub fn control(&self) -> watch::Receiver<Arc<Control>> {
         self.shared.control.subscribe()
     }

@@ -83,8 +83,11 @@ fn make(
         .clone()
         .or_else(|| local_addr.map(|at| at.to_string()))
         .unwrap_or_default();
+    let mut stored_index = 0;
     let (voter, written, states) = if identity.role == Role::Voter {
-        let (voter, written, states) = voter(&settings, &data, &mut identity)?;
+        let (log, recovered) = recover(&settings, &data, &mut identity)?;
+        stored_index = (recovered.hard_state.commit).max(recovered.snapshot.get_metadata().index);
+        let (voter, written, states) = voter(&settings, &data, &identity, log, recovered)?;
         (Some(voter), Some(written), Some(states))
     } else {
         (None, None, None)
@@ -137,7 +140,7 @@ fn make(
         data,
         identity,
         address,
-        FreshnessPoller::new(settings.fresh_every, now),
+        FreshnessPoller::new(settings.fresh_every, stored_index, now),
     );
     let inputs = Inputs {
         requests: queued_requests,
@@ -222,9 +225,10 @@ type OpenedVoter = (Voter, mpsc::Receiver<Written>, mpsc::Receiver<StateDone>);
 fn voter(
     settings: &Settings,
     data: &DataDir,
-    identity: &mut Identity,
+    identity: &Identity,
+    log: Log,
+    recovered: Recovered,
 ) -> Result<OpenedVoter, OpenError> {
-    let (log, recovered) = recover(settings, data, identity)?;
     let core = replica::ReplicaSettings {
         node: identity.node,
         cluster: identity.cluster,

@@ -2,6 +2,8 @@
 
 use crate::{
     handle::{ControlFreshness, Shared},
+    lock::lock,
+    machine::Machine,
     wire::{Request, Response},
 };
 use proto::{control::Control, time::Now};
@@ -20,15 +22,34 @@ pub(crate) struct FreshnessPoller {
     latest_version: u64,
     /// The copy being read, published once it is complete.
     reading: Control,
+    /// The index up to which the log on the disk was committed at the start; 0 without a log.
+    stored_index: u64,
 }
 
 impl FreshnessPoller {
-    pub(crate) fn new(pause: Duration, now: Now) -> Self {
+    pub(crate) fn new(pause: Duration, stored_index: u64, now: Now) -> Self {
         Self {
             pause_ns: u64::try_from(pause.as_nanos()).unwrap_or(u64::MAX),
             due_ns: now.boot_ns,
             latest_version: 0,
             reading: Control::default(),
+            stored_index,
+        }
+    }
+
+    /// Notes how far a voter has applied its log. Once it has read its disk, that control plane is
+    /// published, unless a leader has been quicker.
+    pub(crate) fn follow_log(&self, machine: &Machine, shared: &Shared) {
+        let mut applied = lock(&shared.applied);
+        applied.index = machine.index();
+        applied.state_ms = machine.now_ms();
+        if !applied.is_recovered && (1..=machine.index()).contains(&self.stored_index) {
+            applied.is_recovered = true;
+            if shared.freshness.borrow().asked_ns == 0 {
+                shared
+                    .control
+                    .send_replace(Arc::new(machine.control().clone()));
+            }
         }
     }
 
@@ -80,6 +101,8 @@ impl FreshnessPoller {
             ..
         }) = response
         else {
+            // Grants may be denied until a leader answers, so the next request follows soon.
+            self.due_ns = now.boot_ns.saturating_add(self.pause_ns / 8);
             return None;
         };
         match self.reading.adopt(page) {

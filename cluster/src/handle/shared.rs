@@ -56,6 +56,16 @@ pub(crate) enum DriverRequest {
     Shutdown { reply: oneshot::Sender<()> },
 }
 
+/// How far a voter has applied its log.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct AppliedLog {
+    pub(crate) index: u64,
+    /// The ledger's time at that index, milliseconds since 1970.
+    pub(crate) state_ms: u64,
+    /// It has applied all that its disk had as committed at the start.
+    pub(crate) is_recovered: bool,
+}
+
 /// See the module's documentation.
 pub(crate) struct Shared {
     pub(crate) info: NodeInfo,
@@ -64,6 +74,7 @@ pub(crate) struct Shared {
     pub(crate) session: watch::Sender<Option<NodeSession>>,
     pub(crate) control: watch::Sender<Arc<Control>>,
     pub(crate) freshness: watch::Sender<ControlFreshness>,
+    pub(crate) applied: Mutex<AppliedLog>,
     pub(crate) pushes: broadcast::Sender<Push>,
     pub(crate) local: watch::Sender<LocalStatus>,
     pub(crate) failed: watch::Sender<Option<Failure>>,
@@ -81,6 +92,7 @@ impl Shared {
             session: watch::Sender::new(None),
             control: watch::Sender::new(Arc::default()),
             freshness: watch::Sender::default(),
+            applied: Mutex::default(),
             pushes: broadcast::Sender::new(PUSHES_MAX),
             local: watch::Sender::new(LocalStatus::default()),
             failed: watch::Sender::new(None),

@@ -311,7 +311,12 @@ pub async fn watch(state: Arc<AdminState>) {
         ..
     } = &*state;
     let mut changes = views.subscribe();
-    while views.load().is_none() && changes.changed().await.is_ok() {}
+    // A view from the disk may lack a grant, or have a revocation that has been lifted since.
+    state.cluster.wait_for_confirmation().await;
+    let confirmed = state.cluster.freshness().borrow().version;
+    while views.load().is_none_or(|view| view.control < confirmed)
+        && changes.changed().await.is_ok()
+    {}
     let mut before = views.load();
     if let Err(why) = sweep(&state).await {
         tracing::warn!("the credentials of deleted grants were not looked for: {why}");

@@ -32,7 +32,7 @@ pub(super) async fn report(state: &AdminState, request: GetNode) -> NodeReport {
             .get()
             .unwrap_or(&env!("CARGO_PKG_VERSION"))
             .to_string(),
-        unready: unready(state, view.is_some()),
+        unready: unready(state, view.as_deref()),
         troubles: troubles(state, view.as_deref()),
         ..NodeReport::default()
     };
@@ -50,12 +50,15 @@ pub(super) async fn report(state: &AdminState, request: GetNode) -> NodeReport {
     report
 }
 
-fn unready(state: &AdminState, has_view: bool) -> Option<String> {
+fn unready(state: &AdminState, view: Option<&View>) -> Option<String> {
     if state.draining.load(Relaxed) {
         return Some("it is shutting down".to_owned());
     }
-    if !has_view {
+    let Some(view) = view else {
         return Some("its configuration is not active yet".to_owned());
+    };
+    if state.freshness.awaits_leader(view, clock::now()) {
+        return Some("no leader has confirmed its grants yet".to_owned());
     }
     let audit = state.audit.status();
     let why = audit

@@ -8,9 +8,11 @@ use super::{
     openapi::openapi,
     operate::{ChangeError, ChangeResult, audited},
     people::{self, Peer},
+    reload::reload_files,
     show, stop,
+    stored::{found, readable},
 };
-use crate::{clock, control::ViewRequest, view::View};
+use crate::{clock, view::View};
 use bytes::Bytes;
 use http::{HeaderValue, Request, Response, StatusCode, header, request::Parts};
 use http_body_util::{BodyExt as _, Full, Limited};
@@ -27,14 +29,12 @@ use proto::{
 };
 use serde::Serialize;
 use std::{fmt, sync::Arc, time::Duration};
-use tokio::{sync::oneshot, time::timeout};
+use tokio::time::timeout;
 
 /// Largest body of a request without a document, bytes.
 const BODY_BYTES: usize = 4 << 10;
 /// How long a body may take.
 const BODY_WAIT: Duration = Duration::from_secs(5);
-/// How long a reload may take.
-const RELOAD_WAIT: Duration = Duration::from_secs(30);
 
 pub(super) type AdminReply = Response<Full<Bytes>>;
 
@@ -138,13 +138,13 @@ async fn end_session(state: &AdminState, caller: &Caller, name: &str) -> Result<
 handlers! { state, caller, body;
     GetStatus as _ => show::status(state, stop::list(state)).await;
     GetView as _ => show::view_for(&*active(state)?, caller, clock::now().unix_ms);
-    GetGrants as _ => Grants { grants: show::grants(&*active(state)?, clock::now().unix_ms) };
-    GetGrant as request => grant(state, &request.id)?;
+    GetGrants as _ => Grants { grants: show::grants(&*active(readable(state)?)?, clock::now().unix_ms) };
+    GetGrant as request => found(state, grant(state, &request.id))?;
     admin::people::GetMe as _ => admin::people::Me { name: caller.name.to_string(), role: caller.role };
     admin::people::GetRoles as _ => people::roles(&*active(state)?);
     admin::dashboard::NewLink as request => super::link::link(state, caller, request).await?;
     admin::people::GetPeople as request => super::auth::people(state, active(state)?, request).await?;
-    admin::people::ExplainToken as request => super::auth::explain(state, active(state)?, request, &body).await;
+    admin::people::ExplainToken as request => super::auth::explain(readable(state)?, active(state)?, request, &body).await;
     Reload as _ => reload(state, caller).await?;
     GetSessions as _ => Sessions { sessions: state.sessions.rows() };
     EndSession as request => end_session(state, caller, &request.session).await?;
@@ -154,9 +154,9 @@ handlers! { state, caller, body;
     Reset as request => limits::change::reset(state, caller, request).await?;
     OpenWindows as request => limits::change::open_windows(state, caller, request).await?;
 
-    List as request => lists::list(state, caller, request.kind);
-    admin::control::Search as request => lists::search(state, caller, &request);
-    Show as request => lists::show(state, caller, &request)?;
+    List as request => lists::list(readable(state)?, caller, request.kind);
+    admin::control::Search as request => lists::search(readable(state)?, caller, &request);
+    Show as request => found(state, lists::show(state, caller, &request))?;
     Put as request => control::put(state, caller, request, &body).await?;
     Delete as request => control::delete(state, caller, request).await?;
     Apply as request => apply::apply(state, caller, request, &body).await?;
@@ -165,8 +165,8 @@ handlers! { state, caller, body;
     Revoke as request => control::revoke(state, caller, request).await?;
     admin::control::AwaitControl as request => super::confirmation::wait(state, &request).await?;
 
-    admin::editor::GetPolicies as _ => super::policies::list(state, &*active(state)?);
-    admin::editor::GetPolicy as request => super::policies::show(state, &*active(state)?, &request.name)?;
+    admin::editor::GetPolicies as _ => super::policies::list(readable(state)?, &*active(state)?);
+    admin::editor::GetPolicy as request => found(state, super::policies::show(state, &*active(state)?, &request.name))?;
     admin::editor::DraftPolicy as request => super::policies::draft(state, caller, request).await?;
     admin::editor::TryCall as request => super::policies::try_call(state, request, body).await?;
     admin::editor::CallAsGrant as request => super::call_as::call(state, caller, &*active(state)?, request, &body).await?;
@@ -276,34 +276,6 @@ async fn reload(state: &AdminState, caller: &Caller) -> Result<Reloaded, AdminEr
         }
     };
     audited(state, caller, "reload", None, change).await
-}
-
-/// The view manager carries out one reload after the other.
-async fn reload_files(state: &AdminState) -> Result<Reloaded, AdminError> {
-    let (reply, replied) = oneshot::channel();
-    let reload = ViewRequest::Reload {
-        cause: "admin",
-        reply,
-    };
-    let reloaded = async {
-        state.manager.send(reload).await.ok()?;
-        replied.await.ok()
-    };
-    match timeout(RELOAD_WAIT, reloaded).await {
-        Ok(Some(Ok(revision))) => Ok(Reloaded {
-            revision,
-            needs_restart: state.reload_state.needs_restart(),
-        }),
-        Ok(Some(Err(why))) => Err((StatusCode::UNPROCESSABLE_ENTITY, why)),
-        Ok(None) => Err((
-            StatusCode::SERVICE_UNAVAILABLE,
-            "the gateway is stopping".into(),
-        )),
-        Err(_elapsed) => Err((
-            StatusCode::GATEWAY_TIMEOUT,
-            "the reload takes too long: see the gateway's log messages".into(),
-        )),
-    }
 }
 
 fn failure((status, error): AdminError) -> AdminReply {

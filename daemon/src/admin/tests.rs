@@ -100,12 +100,14 @@ fn state(
     let metrics = Metrics::new();
     let sampler = crate::figures::Sampler::new(metrics.clone(), views.clone());
     let stdio = crate::upstream::stdio::Pool::new(metrics.clone(), Default::default());
+    let freshness = Freshness::new(LONG).alone(true);
+    freshness.confirm(clock::now().boot_ns);
     let state = AdminState {
         is_alone: false,
         call_tool: None,
         credentials: crate::credentials::Credentials::of_user(),
         views,
-        freshness: Arc::new(Freshness::new(LONG)),
+        freshness: Arc::new(freshness),
         cluster: ::cluster::handle::Handle::disconnected(crate::clock::now()),
         data_dir: dir.path().to_owned(),
         identities: Arc::default(),

@@ -258,10 +258,11 @@ fn resources_text(resources: &[Resource]) -> String {
 }
 
 pub(super) fn list_text(all: &Resources) -> String {
-    if all.resources.is_empty() {
-        return "none\n".to_owned();
-    }
-    let text = resources_text(&all.resources);
+    let text = if all.resources.is_empty() {
+        "none\n".to_owned()
+    } else {
+        resources_text(&all.resources)
+    };
     match all.age_ms {
         Some(_) => text,
         None => text + "\nno leader of the cluster has replied to this node yet: this may be old\n",

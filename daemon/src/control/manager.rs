@@ -5,6 +5,7 @@
 
 mod files;
 mod meanwhile;
+mod record;
 
 use super::{
     builder::ViewBuilder,
@@ -20,12 +21,11 @@ use crate::{
     limiter::{DefineError, Limiter},
     metrics::Metrics,
     settings::Settings,
-    tasks::spawn,
     tls::ListenerTls,
     view::{ActiveView, Server, View},
 };
 use arc_swap::{ArcSwap, ArcSwapOption};
-use cluster::handle::Handle;
+use cluster::handle::{ControlFreshness, Handle};
 use proto::{
     control::{Change, Control},
     id::ServerName,
@@ -55,8 +55,6 @@ const DEFINE_WAIT: Duration = Duration::from_secs(5);
 const PAUSE_MAX: Duration = Duration::from_millis(500);
 /// Most log messages for one change about resources that cannot be activated.
 const WARNINGS_MAX: usize = 20;
-/// Most changes that the audit line of a reload names.
-const RECORDED_MAX: usize = 8;
 /// Requests that may wait for the manager; beyond, senders wait.
 pub const VIEW_REQUESTS_MAX: usize = 16;
 
@@ -100,6 +98,7 @@ pub struct Targets {
 pub struct ReloadState {
     error: ArcSwapOption<String>,
     needs_restart: ArcSwap<Vec<String>>,
+    files: ArcSwapOption<Loaded>,
 }
 
 impl ReloadState {
@@ -109,6 +108,11 @@ impl ReloadState {
     /// Whether this error of a reload only says that servers lack files. All else is active then.
     pub fn is_partial(error: &str) -> bool {
         error.starts_with(Self::PARTIAL)
+    }
+
+    /// The files that are in force.
+    pub(crate) fn files(&self) -> Option<Arc<Loaded>> {
+        self.files.load_full()
     }
 
     /// Why it was rejected, or is only partly active.
@@ -136,6 +140,8 @@ pub struct ViewManager {
     waiting: Option<Arc<Loaded>>,
     /// Since when the active view is not the newest.
     late: Option<Instant>,
+    /// Why the files were last read, for the audit line that is written once they are active.
+    cause: &'static str,
     builder: ViewBuilder,
     revision: u64,
     /// The version of the cluster whose revocations are active, where they went ahead of the rest of it.
@@ -162,6 +168,8 @@ impl ActivationError {
 impl ViewManager {
     /// Nothing is active before [`ViewManager::begin`]. Without a path nothing is reloaded.
     pub fn new(targets: Targets, loaded: Loaded, path: Option<PathBuf>) -> Self {
+        let loaded = Arc::new(loaded);
+        targets.reload_state.files.store(Some(loaded.clone()));
         Self {
             targets,
             path,
@@ -169,9 +177,10 @@ impl ViewManager {
             first_bounds: loaded.view.bounds.clone(),
             watched: None,
             seen: Default::default(),
-            files: Arc::new(loaded),
+            files: loaded,
             waiting: None,
             late: None,
+            cause: "start",
             builder: ViewBuilder::default(),
             revision: 0,
             revoked_up_to: 0,
@@ -193,8 +202,7 @@ impl ViewManager {
             self.targets.freshness.clone(),
             &self.settings.cluster.data_dir,
         )?;
-        let first = timeout(FIRST_WAIT, self.with_cluster()).await;
-        let view = match first.unwrap_or(Err(ActivationError::Unreachable)) {
+        let view = match self.with_cluster().await {
             Ok(view) => view,
             Err(ActivationError::Rejected(why)) => return Err(rejected(why)),
             Err(ActivationError::Unreachable) => {
@@ -209,8 +217,24 @@ impl ViewManager {
             }
         };
         self.activate(view);
+        self.confirm_first().await;
         self.targets.metrics.reloaded(true, self.revision);
         Ok(())
+    }
+
+    /// Lets the first calls find a confirmed view, if a leader has answered by now.
+    async fn confirm_first(&mut self) {
+        let cluster = self.targets.cluster.clone();
+        if cluster.session().borrow().is_some() {
+            let _ = timeout(FIRST_WAIT, cluster.wait_for_confirmation()).await;
+        }
+        let fresh = *cluster.freshness().borrow();
+        if (self.targets.views.load()).is_some_and(|view| view.control < fresh.version) {
+            self.follow_cluster().await;
+        }
+        // The cluster may have changed again meanwhile, and then only the earlier one counts.
+        self.accept(fresh);
+        self.confirm();
     }
 
     /// Runs until every sender of requests is gone. `watched` receives which files were read, `changes` when one of
@@ -223,7 +247,7 @@ impl ViewManager {
         seen: Vec<Seen>,
     ) {
         self.watched = watched;
-        self.seen.0 = seen;
+        self.seen = (seen, Vec::new());
         self.watch_cluster().await;
         let mut control = self.targets.cluster.control();
         // What arrived while the first view waited for the ledger counts as seen by a new subscriber.
@@ -284,7 +308,7 @@ impl ViewManager {
         };
         self.seen.0 = seen;
         self.update_watcher().await;
-        let before = self.files.clone();
+        self.cause = cause;
         let tried = match outcome {
             Ok(loaded) => self.adopt(Arc::new(loaded)).await,
             Err(problems) => Err(ActivationError::Rejected(lines(&problems))),
@@ -292,7 +316,6 @@ impl ViewManager {
         match tried {
             Ok(()) => {
                 let adopted = self.note_adopted();
-                self.record_changes(cause, &before);
                 tracing::info!(
                     cause,
                     revision = self.revision,
@@ -310,27 +333,6 @@ impl ViewManager {
                 );
                 Err(why)
             }
-        }
-    }
-
-    /// Writes an audit line if the files now give callers or operators other rights. The view does not wait for that.
-    fn record_changes(&self, cause: &'static str, before: &Loaded) {
-        let (old, new) = (&before.view, &self.files.view);
-        let mut changes = super::view_changes::view_changes(old, new);
-        let edited = new
-            .policy_texts
-            .iter()
-            .filter(|(name, text)| old.policy_texts.get(*name) != Some(text));
-        changes.extend(edited.map(|(name, _)| format!("policy {name}: has a new text")));
-        let more = changes.split_off(changes.len().min(RECORDED_MAX)).len();
-        changes.extend((more > 0).then(|| format!("and {more} more changes")));
-        if !changes.is_empty() {
-            let audit = self.targets.audit.clone();
-            spawn(async move {
-                audit
-                    .note(cause, "files.change", None, Some(changes.join("; ")))
-                    .await
-            });
         }
     }
 
@@ -404,16 +406,21 @@ impl ViewManager {
         }
     }
 
-    /// Updates the age of the cluster's part for the request path. A confirmation counts once everything that was known
-    /// when it was requested is active.
+    /// A confirmation counts once everything that was known when it was requested is active.
+    fn accept(&self, fresh: ControlFreshness) {
+        let view = self.targets.views.load();
+        if fresh.asked_ns != 0 && view.is_some_and(|view| view.control >= fresh.version) {
+            self.targets.views.confirm_revocations();
+            self.targets.freshness.confirm(fresh.asked_ns);
+        }
+    }
+
+    /// Updates the age of the cluster's part for the request path.
     fn confirm(&self) {
         let cluster = &self.targets.cluster;
         let now = clock::now();
         let fresh = *cluster.freshness().borrow();
-        let view = self.targets.views.load();
-        if fresh.asked_ns != 0 && view.is_some_and(|view| view.control >= fresh.version) {
-            self.targets.freshness.confirm(fresh.asked_ns);
-        }
+        self.accept(fresh);
         if fresh.asked_ns != 0 {
             self.targets
                 .freshness
@@ -468,7 +475,12 @@ impl ViewManager {
     async fn define(&self, view: &View) -> Result<(), ActivationError> {
         let limits = view.policies.values().flat_map(|used| &used.policy.limits);
         let define = self.targets.limiter.define(limits, clock::now());
-        match timeout(DEFINE_WAIT, define).await {
+        let wait = if self.revision == 0 {
+            FIRST_WAIT
+        } else {
+            DEFINE_WAIT
+        };
+        match timeout(wait, define).await {
             Ok(Ok(())) => Ok(()),
             Err(_) | Ok(Err(DefineError::Unreachable)) => Err(ActivationError::Unreachable),
             Ok(Err(error)) => Err(ActivationError::Rejected(error.to_string())),
@@ -544,11 +556,8 @@ impl ViewManager {
     fn activate(&mut self, view: View) {
         // It may have been built before a revocation that is active already.
         let mut view = self.without_revoked(&view).unwrap_or(view);
-        if let Some((access, active)) = view.admin_access.as_ref().zip(self.targets.views.load())
-            && let Some(narrower) = access.without_widening(active.admin_access.as_deref())
-        {
-            view.admin_access = Some(narrower.into());
-        }
+        view.admin_access =
+            (view.admin_access).map(|access| self.targets.views.admin_access_for(access));
         view.revision = self.revision + 1;
         let targets = &self.targets;
         let (control, unresolved) = (view.control, view.unresolved.len());

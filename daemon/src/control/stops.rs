@@ -1,7 +1,8 @@
 //! Stops: their documents in the cluster, and their way into the active view.
 //!
 //! They do not wait for the view manager, which may be compiling policies or waiting for the ledger: a task of their own
-//! puts them into whichever view is active. A node keeps a copy in its data directory, for a start without a leader.
+//! puts them into whichever view is active. A node keeps a copy in its data directory, for a start without a leader:
+//! a lease client has no log, and a voter may enforce a stop before its log has it as committed.
 
 use crate::{
     clock, file,
@@ -10,7 +11,7 @@ use crate::{
     tasks::spawn,
     view::{ActiveView, Stop, StopTarget, Stops},
 };
-use cluster::handle::Handle;
+use cluster::handle::{ControlState, Handle};
 use platform::atomic_file;
 use proto::control::{Change, Control, Kind, Resource};
 use serde::{Deserialize, Serialize};
@@ -20,11 +21,7 @@ use std::{
     sync::Arc,
     time::Duration,
 };
-use tokio::{
-    sync::watch,
-    task::spawn_blocking,
-    time::{sleep, timeout},
-};
+use tokio::{sync::watch, task::spawn_blocking, time::sleep};
 
 /// Most stops in force.
 pub const STOPS_MAX: usize = 1_000;
@@ -173,7 +170,7 @@ impl StopKeeper {
         let stored = match load(&path) {
             Ok(stored) => stored,
             // The cluster has replied, so the copy is not needed.
-            Err(_) if cluster.freshness().borrow().asked_ns != 0 => Vec::new(),
+            Err(_) if matches!(cluster.control_state(), ControlState::Confirmed(_)) => Vec::new(),
             Err(why) => anyhow::bail!(
                 "{}: {why}. It has the stops in force, and no leader replies: start a majority of the voters, or \
                  remove the file to serve without these stops until one does",
@@ -186,6 +183,7 @@ impl StopKeeper {
             version: 0,
         });
         let mut control = cluster.control();
+        let mut confirmations = cluster.freshness();
         let keeper = Self {
             cluster,
             views,
@@ -193,34 +191,41 @@ impl StopKeeper {
             active,
             started: clock::instant(),
         };
-        keeper.update(&mut control);
+        keeper.update();
         spawn(store(path, to_store, keeper.views.clone()));
         spawn(async move {
-            while !matches!(
-                timeout(EXPIRY_INTERVAL, control.changed()).await,
-                Ok(Err(_))
-            ) {
-                keeper.update(&mut control);
+            loop {
+                tokio::select! {
+                    Ok(()) = control.changed() => {}
+                    Ok(()) = confirmations.changed() => {}
+                    () = sleep(EXPIRY_INTERVAL) => {}
+                }
+                keeper.update();
             }
         });
         Ok(())
     }
 
-    fn update(&self, control: &mut watch::Receiver<Arc<Control>>) {
-        // Read first: the control plane that it confirms is published before it.
-        let is_confirmed = self.cluster.freshness().borrow().asked_ns != 0;
-        let control = control.borrow_and_update().clone();
-        let mut stops: Vec<_> = match is_confirmed || control.version() > 0 {
-            true => control.iter(Kind::Stop).map(StoredStop::of).collect(),
-            false => self.active.borrow().stops.clone(),
-        };
+    fn update(&self) {
         let now = clock::now();
         let mut at_ms = self.cluster.ledger_ms(now);
+        let of = |control: &Control| Vec::from_iter(control.iter(Kind::Stop).map(StoredStop::of));
+        let (mut stops, confirmed_version) = match self.cluster.control_state() {
+            ControlState::Unread => (self.active.borrow().stops.clone(), None),
+            ControlState::Unconfirmed(control) => {
+                // Either the log or the copy may be ahead, so the stops of both hold.
+                let copied = self.active.borrow().stops.clone();
+                let mut logged = of(&control);
+                logged.retain(|stop| !copied.contains(stop) && stop.read().is_in_force(at_ms));
+                ([copied, logged].concat(), None)
+            }
+            ControlState::Confirmed(control) => (of(&control), Some(control.version())),
+        };
         if let Some(newest_ms) = stops
             .iter()
             .map(|stop| stop.since_ms)
             .max()
-            .filter(|_| !is_confirmed)
+            .filter(|_| confirmed_version.is_none())
         {
             // Until a leader replies this node has only its own clock, which may be ahead. Only this much time has certainly passed.
             at_ms =
@@ -234,7 +239,7 @@ impl StopKeeper {
                 .set_stops(Stops::new(stops.iter().map(StoredStop::read)));
             tracing::warn!(in_force = stops.len(), "the stops have changed");
         }
-        let version = control.version();
+        let version = confirmed_version.unwrap_or(0);
         self.views.confirm_stops(version);
         if has_changed || version != self.active.borrow().version {
             self.active.send_replace(ActiveStops { stops, version });

@@ -90,9 +90,7 @@ fn admitting_secret(
 pub async fn wait_for_leader(handle: &Handle) {
     let answered = async {
         let _ = handle.wait_for_session(FIRST_WAIT).await;
-        while handle.freshness().borrow().asked_ns == 0 {
-            tokio::time::sleep(Duration::from_millis(2)).await;
-        }
+        handle.wait_for_confirmation().await;
     };
     if tokio::time::timeout(FIRST_WAIT, answered).await.is_err() {
         tracing::warn!("no leader of the cluster was found yet");

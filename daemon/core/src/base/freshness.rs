@@ -3,12 +3,26 @@
 //! A stamp is a time of the boot clock, read before the cluster was queried, at which the active view was the newest. It is
 //! set only once a view with everything from that answer is active, so that a view that is late ages too.
 
-use crate::base::view::DefinedIn;
+use crate::base::view::{DefinedIn, Grant, View};
 use proto::time::Now;
 use std::{
     sync::atomic::{AtomicU64, Ordering},
     time::Duration,
 };
+
+/// A node asks its leader every second. After this long without an answer it may lack new grants,
+/// however long it is allowed to serve those that it has.
+const SILENCE_MAX: Duration = Duration::from_secs(3);
+
+/// How far the active view can be trusted to have all of the control plane.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Confirmation {
+    /// No leader has confirmed it since the start. It has what was on this node's disk, if anything.
+    Pending,
+    Current,
+    /// It was confirmed once, but the cluster may have changed since.
+    Lapsed,
+}
 
 #[derive(Debug)]
 pub struct Freshness {
@@ -21,6 +35,8 @@ pub struct Freshness {
     max_ns: u64,
     /// Grants of the files are refused like those of the cluster.
     covers_files: bool,
+    /// No other node can change the control plane.
+    is_alone: bool,
 }
 
 impl Freshness {
@@ -32,6 +48,7 @@ impl Freshness {
             ledger_offset_ms: AtomicU64::new(0),
             max_ns: u64::try_from(max.as_nanos()).unwrap_or(u64::MAX),
             covers_files: false,
+            is_alone: false,
         }
     }
 
@@ -41,6 +58,38 @@ impl Freshness {
             covers_files,
             ..self
         }
+    }
+
+    /// A single gateway misses nothing while its machine sleeps, so its confirmation never lapses.
+    pub fn alone(self, is_alone: bool) -> Self {
+        Self { is_alone, ..self }
+    }
+
+    pub fn confirmation(&self, now: Now) -> Confirmation {
+        match self.age(now) {
+            None => Confirmation::Pending,
+            Some(age) if self.is_alone || age <= SILENCE_MAX.min(self.max()) => {
+                Confirmation::Current
+            }
+            Some(_) => Confirmation::Lapsed,
+        }
+    }
+
+    /// Whether a grant is denied, because it may have been ended without this node's knowledge.
+    #[inline]
+    pub fn denies(&self, grant: &Grant, now: Now) -> bool {
+        !self.is_fresh(now)
+            && (self.is_stale_for(grant.revocable_in(), now)
+                || grant.depends_on_cluster() && self.confirmation(now) != Confirmation::Current)
+    }
+
+    /// Whether this node can serve nobody until a leader has confirmed its view for the first time.
+    pub fn awaits_leader(&self, view: &View, now: Now) -> bool {
+        self.confirmation(now) == Confirmation::Pending
+            && view
+                .grants
+                .values()
+                .all(|grant| grant.revoked || self.denies(grant, now))
     }
 
     /// Whether a grant that is defined here is refused, because what this node knows is too old.
@@ -118,6 +167,18 @@ mod tests {
         assert!(fresh.is_fresh(at(15_000)) && !fresh.is_fresh(at(15_001)));
         fresh.confirm(at(9_000).boot_ns);
         assert_eq!(fresh.age(at(12_000)), Some(Duration::from_secs(2)));
+    }
+
+    #[test]
+    fn a_confirmation_lapses_before_the_grants_do_unless_the_node_is_alone() {
+        for (is_alone, later) in [(false, Confirmation::Lapsed), (true, Confirmation::Current)] {
+            let fresh = Freshness::new(Duration::from_secs(50)).alone(is_alone);
+            assert_eq!(fresh.confirmation(at(1)), Confirmation::Pending);
+            fresh.confirm(at(1_000).boot_ns);
+            assert_eq!(fresh.confirmation(at(4_000)), Confirmation::Current);
+            assert_eq!(fresh.confirmation(at(4_001)), later);
+            assert!(fresh.is_fresh(at(4_001)));
+        }
     }
 
     #[test]

@@ -234,6 +234,13 @@ impl Grant {
         }
     }
 
+    /// Whether the control plane can change what it allows. Commands change imported grants too,
+    /// but cannot lift a revocation in a file.
+    pub fn depends_on_cluster(&self) -> bool {
+        self.revocable_in() == DefinedIn::Cluster
+            || !self.revoked && proto::grant::is_imported(self.label.as_deref())
+    }
+
     /// Whether it has not expired at this time, milliseconds since 1970.
     pub fn lives(&self, at_ms: u64) -> bool {
         self.expires_ms.is_none_or(|expires_ms| at_ms < expires_ms)
@@ -524,6 +531,18 @@ impl ActiveView {
         let stops = self.stops.lock().unwrap_or_else(PoisonError::into_inner);
         lock(&self.withdrawn).follow_view(&view, clock::now().unix_ms);
         self.replace(view, stops.clone())
+    }
+    /// Notes that a leader has confirmed the active view. Revocations of people that are only
+    /// remembered from before the start end with that.
+    pub fn confirm_revocations(&self) {
+        let stops = lock(&self.stops);
+        let Some(view) = self.load() else {
+            return;
+        };
+        let has_lifted = lock(&self.withdrawn).confirm(&view, clock::now().unix_ms);
+        if has_lifted {
+            self.replace(view, stops.clone());
+        }
     }
     /// Whether a view since this time has lacked this proof of an operator, or the grant with this id, after an earlier one had it.
     pub fn was_withdrawn(&self, proof: &str, since_ms: u64) -> bool {

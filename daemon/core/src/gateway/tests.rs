@@ -104,7 +104,7 @@ fn worker(bounds: Bounds) -> Rc<Worker> {
         crate::servers::spawner::Spawner::default(),
     ));
     let shared = SharedState::new(
-        Arc::new(Freshness::new(Duration::from_secs(5))),
+        Arc::new(Freshness::new(Duration::from_secs(5)).alone(true)),
         Arc::new(limiter::tests::idle()),
         Audit::start(AuditSettings { sink, queue: 1_024 }, None).unwrap(),
         metrics,
@@ -113,6 +113,7 @@ fn worker(bounds: Bounds) -> Rc<Worker> {
         crate::base::seal::Sealer::new(&proto::limit::HashKey(Default::default())),
     );
     shared.views.activate(view(bounds).into());
+    shared.freshness.confirm(1);
     let credentials = shared.credentials.clone();
     let upstreams = Upstreams {
         http: Rc::default(),

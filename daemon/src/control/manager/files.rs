@@ -18,6 +18,9 @@ impl ViewManager {
         let rejected = |error: anyhow::Error| ActivationError::Rejected(format!("{error:#}"));
         let tls = self.tls(&files.settings).map_err(rejected)?;
         self.no_new_conflicts(&files)?;
+        self.builder
+            .check_edits(&self.files, &files)
+            .map_err(ActivationError::Rejected)?;
         let former = self.builder.clone();
         self.builder.files_changed();
         let view = self.build(files.clone()).await?;
@@ -36,7 +39,8 @@ impl ViewManager {
         for warning in warnings {
             tracing::warn!("{}", warning);
         }
-        self.files = files;
+        self.targets.reload_state.files.store(Some(files.clone()));
+        let before = std::mem::replace(&mut self.files, files);
         (self.waiting, self.late) = (None, None);
         self.activate(view);
         self.watch_cluster().await;
@@ -46,6 +50,7 @@ impl ViewManager {
             }
         }
         let waiting = self.waiting_for_restart();
+        self.record_changes((former, before), &waiting);
         for setting in &waiting {
             tracing::warn!(setting, "changed in the file, takes effect with a restart");
         }
@@ -84,7 +89,7 @@ impl ViewManager {
             .views
             .load()
             .and_then(|view| view.admin_access.clone());
-        if active != self.files.view.admin_access {
+        if active != self.files.view.admin_access && !self.targets.views.limits_certificates() {
             keys.push("admin.tcp.tls.client_ca_role".into());
         }
         keys

@@ -42,6 +42,8 @@ pub(super) struct WithdrawnProofs {
     pub(super) withdrawn_ms: HashMap<String, u64>,
     /// The revocations of people that are in force.
     pub(super) revocations: Arc<[Who]>,
+    /// A leader has confirmed a view since the start.
+    is_confirmed: bool,
 }
 
 fn read_who(json: &str) -> Option<Who> {
@@ -61,9 +63,20 @@ impl WithdrawnProofs {
         self.lasting = view.admin_proofs();
         self.lasting.extend(ids(DefinedIn::File).chain(revocations));
         self.lasting.extend(view.overruled_entries());
+        self.lasting.extend(view.certificate_limit(&self.present));
         let present = self.lasting.iter().cloned().chain(ids(DefinedIn::Cluster));
         self.follow(present.collect(), now_ms);
         self.forget_promotions(&view.admin_people);
+    }
+
+    /// Follows a view that a leader has confirmed. Returns whether that lifts a revocation.
+    pub(super) fn confirm(&mut self, view: &View, now_ms: u64) -> bool {
+        if std::mem::replace(&mut self.is_confirmed, true) || self.revocations.is_empty() {
+            return false;
+        }
+        let before = self.lasting.len();
+        self.follow_view(view, now_ms);
+        self.lasting.len() < before
     }
 
     /// Notes the revocations that are new, and returns the proofs that stand for all in force.
@@ -73,7 +86,7 @@ impl WithdrawnProofs {
             .filter_map(|grant| Some((grant.who.as_deref()?.clone(), grant.origin)))
             .collect();
         // A node that starts must not readmit a revoked admin until it has heard its cluster.
-        if view.control == 0 {
+        if !self.is_confirmed {
             let stored = self
                 .present
                 .iter()

@@ -125,8 +125,11 @@ fn ready(shared: &SharedState) -> Response<ResponseBody> {
     if shared.drain.phase() > Phase::Running {
         return unready("draining\n");
     }
-    if shared.views.load().is_none() {
+    let Some(view) = shared.views.load() else {
         return unready("no configuration is active\n");
+    };
+    if shared.freshness.awaits_leader(&view, clock::now()) {
+        return unready("no leader has confirmed the grants yet\n");
     }
     // Anybody may ask this, so the path and the error are only in `tollgate status`.
     if shared.audit.journal_problem().is_some() {

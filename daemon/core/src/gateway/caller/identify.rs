@@ -6,6 +6,7 @@ use crate::{
     base::{
         attempts::source,
         clock,
+        freshness::Confirmation,
         hash::hash_token,
         heap::boxed,
         metrics::Stage,
@@ -71,14 +72,15 @@ pub fn identify(
             Ok(_) | Err(_) => {}
         }
         let found = hash.and_then(|hash| {
-            caller(
+            let found = caller(
                 shared,
                 &view,
                 Credential::Token(hash),
                 endpoint,
                 member,
                 at_ms,
-            )
+            );
+            unless_in_doubt(shared, &view, Some(&hash), found)
         });
         found.map_err(|row| reject(shared, row, source(connection.peer.ip()), &view, now))
     })?;
@@ -241,12 +243,35 @@ fn signed_in(
             at_ms,
         )
     });
+    let found = unless_in_doubt(shared, view, None, found);
     let grant = found.as_ref().ok().map(|caller| caller.grant.name());
     shared
         .identities
         .people
         .note(&person.identity, grant, at_ms);
     found.inspect_err(|row| person::log_denial(shared, connection, &person, endpoint, *row))
+}
+
+/// Passes on what the view says of a token or a person, unless the cluster may know better.
+/// A client that is told that its token is wrong discards it, so only a current view may say so.
+#[cold]
+fn unless_in_doubt(
+    shared: &SharedState,
+    view: &View,
+    token: Option<&TokenHash>,
+    found: Result<Caller, Rejection>,
+) -> Result<Caller, Rejection> {
+    let is_in_doubt = match shared.freshness.confirmation(clock::now()) {
+        Confirmation::Pending => true,
+        Confirmation::Current => false,
+        // `decide` knows for how long a grant that was confirmed is still served.
+        Confirmation::Lapsed => found.is_err(),
+    };
+    let grant = || token.and_then(|token| view.grants.get(token));
+    if is_in_doubt && grant().is_none_or(|grant| grant.depends_on_cluster()) {
+        return Err(error::TOKEN_UNCONFIRMED);
+    }
+    found
 }
 
 /// The server that a request is for; `None`: its endpoint has several, and none is chosen yet.

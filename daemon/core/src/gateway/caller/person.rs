@@ -149,6 +149,7 @@ pub fn log_denial(
         "person_revoked" => "a revoked grant matches it",
         "insufficient_scope" => "it lacks a scope",
         "grant_unresolved" => "its grant cannot be used on this node",
+        "token_unconfirmed" => "no leader has confirmed this node's grants lately",
         _ => "there is no such server",
     };
     let why = format!(

@@ -116,10 +116,7 @@ pub async fn decide(
         is_resumed: matches!(message.target, Target::Waiting(_)),
         may_be_asked: era == Era::Modern && !message.target.is_legacy_bridge(),
     };
-    if shared
-        .freshness
-        .is_stale_for(grant.revocable_in(), context.now)
-    {
+    if shared.freshness.denies(grant, context.now) {
         return Err(checks.reject(error::STALE, Code::Unreachable, recorder));
     }
     let admission = match checks
@@ -263,8 +260,7 @@ pub fn check_access(shared: &SharedState, caller: &Caller) -> Result<(), Rejecti
             .authorize(&caller.credential, &caller.server, at_ms)
             .map(|(grant, _)| grant),
     };
-    let origin = grant.map_err(rejection)?.revocable_in();
-    match shared.freshness.is_stale_for(origin, now) {
+    match shared.freshness.denies(grant.map_err(rejection)?, now) {
         true => Err(error::STALE),
         false => Ok(()),
     }

@@ -138,6 +138,7 @@ mod rows {
     pub const TOKEN_WRONG: Rejection = unauthorized("token_wrong");
     pub const TOKEN_REVOKED: Rejection = unauthorized("token_revoked");
     pub const TOKEN_EXPIRED: Rejection = unauthorized("token_expired");
+    pub const TOKEN_UNCONFIRMED: Rejection = closing(internal(retry(S::SERVICE_UNAVAILABLE, "token_unconfirmed", 1, "This node cannot reach its cluster to check the token, which may be good: keep it and try again")));
     pub const TOKEN_REPEATED: Rejection = closing(refuse(S::BAD_REQUEST, INVALID_REQUEST, "token_repeated", "The header authorization must come once"));
     pub const FAILED_TOKENS: Rejection = by(Bound::FailedTokensMinute, closing(retry(S::TOO_MANY_REQUESTS, "failed_tokens", 60, "Too many wrong tokens from this address")));
     pub const UNRESOLVED: Rejection = closing(retry(S::SERVICE_UNAVAILABLE, "grant_unresolved", 5, "This grant cannot be used on this node: its operator finds why in `tollgate status`"));

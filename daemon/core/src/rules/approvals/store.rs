@@ -9,7 +9,7 @@ use crate::{
     lock,
     state::storage::{Storage, StorageError},
 };
-use cluster::handle::{Error, Handle};
+use cluster::handle::{ControlState, Error, Handle};
 use proto::{
     approval::{Answer, Approval, ApprovalId, Approver, Change, Fingerprint, Page, Query, Refusal},
     command::{MemberRefusal, Role},
@@ -119,12 +119,12 @@ impl ApprovalStore {
         self.storage.handle().map_or(NodeId(0), Handle::node)
     }
 
-    /// The version of the control plane that this node has read.
-    pub(super) fn control_version(&self) -> u64 {
-        match self.storage.handle() {
-            Some(handle) if handle.freshness().borrow().asked_ns == 0 => u64::MAX,
-            Some(handle) => handle.control().borrow().version(),
-            None => 0,
+    /// Whether this version of the control plane is the newest that a leader has confirmed here.
+    pub(super) fn is_newest(&self, version: u64) -> bool {
+        match self.storage.handle().map(Handle::control_state) {
+            Some(ControlState::Unread | ControlState::Unconfirmed(_)) => false,
+            Some(ControlState::Confirmed(control)) => version >= control.version(),
+            None => true,
         }
     }
 

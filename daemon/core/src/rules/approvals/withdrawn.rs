@@ -237,7 +237,7 @@ impl Withdrawals {
 
     fn is_gone(&self, approval: &Approval, terms: &Terms, view: &View) -> bool {
         // A node that has just started does not know the cluster's grants yet.
-        if view.control < self.store.control_version() {
+        if !self.store.is_newest(view.control) {
             return false;
         }
         let (id, person) = split_grant_id(&approval.question.grant);

@@ -88,7 +88,7 @@ pub fn reevaluate(exchange: &mut Exchange) -> Reevaluation {
         return Reevaluation::Gone;
     };
     // A reply that was paid for is still relayed; a stream without an end is not.
-    let is_stale = freshness.is_stale_for(grant.revocable_in(), now);
+    let is_stale = freshness.denies(grant, now);
     let mut began_at = decision.caller.upstream.iter();
     let has_moved =
         began_at.any(|(server, _)| !server.transport.same_peer(&binding.server.transport));
