@@ -267,13 +267,72 @@ pub fn restore_with(
     change: Option<&proto::control::Change>,
     now: Now,
 ) -> Result<Identity, SetupError> {
+    let backup = Backup::open(file)?;
+    restore_from(data_dir, &backup, name, address, bounds, change, now)
+}
+
+/// The bytes of a backup, which are read only once, so that they may come from a pipe.
+pub struct Backup {
+    /// What errors call it.
+    origin: std::path::PathBuf,
+    bytes: Vec<u8>,
+}
+
+impl Backup {
+    const BYTES_MAX: u64 = 4 << 30;
+
+    pub fn open(file: &Path) -> Result<Self, SetupError> {
+        let opened = fs::File::open(file).map_err(|error| Self::unreadable(file, error))?;
+        Self::read(file, opened)
+    }
+
+    pub fn read(origin: &Path, from: impl std::io::Read) -> Result<Self, SetupError> {
+        let mut bytes = Vec::new();
+        let length = std::io::copy(&mut from.take(Self::BYTES_MAX + 1), &mut bytes);
+        if length.map_err(|error| Self::unreadable(origin, error))? > Self::BYTES_MAX {
+            let error = std::io::Error::other("a backup has at most 4 GiB");
+            return Err(Self::unreadable(origin, error));
+        }
+        Ok(Self {
+            origin: origin.to_owned(),
+            bytes,
+        })
+    }
+
+    fn unreadable(origin: &Path, error: std::io::Error) -> SetupError {
+        SetupError::State {
+            path: origin.to_owned(),
+            error: error.into(),
+        }
+    }
+}
+
+impl std::fmt::Debug for Backup {
+    /// Leaves the bytes out, which have the cluster's secret.
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        self.origin.fmt(f)
+    }
+}
+
+/// Does what [`restore_with`] does, with a backup that has been read.
+pub fn restore_from(
+    data_dir: &Path,
+    backup: &Backup,
+    name: &str,
+    address: Option<&str>,
+    bounds: Bounds,
+    change: Option<&proto::control::Change>,
+    now: Now,
+) -> Result<Identity, SetupError> {
+    let file = backup.origin.as_path();
     let data = open_new(data_dir)?;
     let state = |error| SetupError::State {
         path: file.to_owned(),
         error,
     };
     // The file is read completely before anything is made from it.
-    let (mut machine, about) = snapshot_file::load_any(file, bounds).map_err(state)?;
+    let (mut machine, about) =
+        snapshot_file::load_from(&mut &backup.bytes[..], bounds).map_err(state)?;
     let first = data.path(FIRST_STATE);
     if let Some(change) = change {
         let changed = machine.change_offline(change, now.unix_ms);
@@ -281,8 +340,7 @@ pub fn restore_with(
         let about = snapshot_file::SnapshotInfo::new(&machine.image(), about.secret);
         snapshot_file::write_to(&first, &machine.image(), &about).map_err(disk::at(&first))?;
     } else {
-        let bytes = fs::read(file).map_err(disk::at(file))?;
-        atomic_file::write(&first, &bytes).map_err(disk::at(&first))?;
+        atomic_file::write(&first, &backup.bytes).map_err(disk::at(&first))?;
     }
     let mut identity = Identity::new_cluster(name, address.unwrap_or_default());
     if let Some(secret) = about.secret {

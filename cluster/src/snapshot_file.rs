@@ -130,7 +130,18 @@ pub fn load(path: &Path, manifest: Manifest, bounds: Bounds) -> Result<Machine, 
 
 /// Reads any machine.
 pub fn load_any(path: &Path, bounds: Bounds) -> Result<(Machine, SnapshotInfo), LoadError> {
-    let mut chunks = read(path)?.into_iter();
+    load_from(
+        &mut BufReader::with_capacity(BUFFER_BYTES, File::open(path)?),
+        bounds,
+    )
+}
+
+/// Reads any machine from the content of a file.
+pub(crate) fn load_from(
+    from: &mut dyn Read,
+    bounds: Bounds,
+) -> Result<(Machine, SnapshotInfo), LoadError> {
+    let mut chunks = read(from)?.into_iter();
     let info = chunks.next().ok_or(LoadError::Damaged("it is empty"))?;
     let info: SnapshotInfo = serde_json::from_slice(&info)
         .map_err(|_| LoadError::Damaged("its description cannot be read"))?;
@@ -142,8 +153,7 @@ pub fn load_any(path: &Path, bounds: Bounds) -> Result<(Machine, SnapshotInfo), 
 }
 
 /// The chunks of a file whose hash matches. Only then does an unknown version in them mean a newer release.
-fn read(path: &Path) -> Result<Vec<Vec<u8>>, LoadError> {
-    let mut from = BufReader::with_capacity(BUFFER_BYTES, File::open(path)?);
+fn read(mut from: impl Read) -> Result<Vec<Vec<u8>>, LoadError> {
     let mut hash = Context::new(&SHA256);
     let mut magic = [0; 8];
     from.read_exact(&mut magic)?;

@@ -40,7 +40,8 @@ const REMOVED_MAX: usize = 16;
 
 pub(super) async fn status(state: &AdminState) -> Cluster {
     let handle = &state.cluster;
-    let (members, status, fleet) = tokio::join!(
+    let (slow_disk, members, status, fleet) = tokio::join!(
+        quorum::slow_disk(handle),
         handle.members(),
         quorum::status(handle),
         Box::pin(super::nodes::all(state))
@@ -74,7 +75,7 @@ pub(super) async fn status(state: &AdminState) -> Cluster {
         fresh_age_ms: (asked_ns > 0).then_some(age_ns / 1_000_000),
         known,
         problem: quorum::problem(&status),
-        slow_disk: local.slow_disk(),
+        slow_disk,
         led,
         fleet: Some(fleet),
     }
@@ -332,6 +333,7 @@ pub(super) async fn snapshot(
         return Err(conflict(format!("{path}: there is something already")));
     }
     let target = path.display().to_string();
+    let out_of_touch = state.cluster.catch_up().await.err();
     let copy = async {
         let copied = timeout(SNAPSHOT_WAIT, state.cluster.snapshot_to(path.clone())).await;
         let copied = copied.unwrap_or_else(|_elapsed| {
@@ -347,5 +349,6 @@ pub(super) async fn snapshot(
         path: target,
         index,
         bytes,
+        unconfirmed_since: out_of_touch.map(|own| rfc3339(own.state_ms)),
     })
 }

@@ -116,7 +116,7 @@ enum Command {
     /// Grants, policies and servers of the control plane are kept. Every window that was running counts as used up,
     /// because what was admitted after the copy is not known. The cluster has a new id: all other nodes join again.
     Restore {
-        /// The file
+        /// The file, or `-` for standard input
         file: PathBuf,
         /// Begin with all calls stopped, until you have repeated later revocations and run `tollgate resume all`
         #[arg(long)]
@@ -186,15 +186,18 @@ pub fn run(args: ClusterArgs) -> anyhow::Result<ExitCode> {
             })?;
         }
         Command::Snapshot { file: Some(file) } if file == Path::new("-") => {
-            stream_snapshot(gateway)?
+            return Ok(warn_if_unconfirmed(&stream_snapshot(gateway)?));
         }
         Command::Snapshot { file } => {
             let path = file.as_deref().map(std::path::absolute).transpose()?;
             let path = path.map(|path| path.display().to_string());
-            gateway.show(&Snapshot { path }, |made| {
-                let Snapped { path, index, bytes } = made;
+            let made = gateway.show(&Snapshot { path }, |made| {
+                let Snapped {
+                    path, index, bytes, ..
+                } = made;
                 format!("{path}: everything up to index {index}, {bytes} bytes\n")
             })?;
+            return Ok(warn_if_unconfirmed(&made));
         }
         Command::AcceptClock => {
             gateway.show(&AcceptClock {}, |_| {
@@ -206,7 +209,7 @@ pub fn run(args: ClusterArgs) -> anyhow::Result<ExitCode> {
 }
 
 /// The gateway writes the file into its data directory, from where it is passed on and deleted.
-fn stream_snapshot(gateway: &Gateway) -> anyhow::Result<()> {
+fn stream_snapshot(gateway: &Gateway) -> anyhow::Result<Snapped> {
     let mut out = io::stdout().lock();
     ensure!(
         !out.is_terminal(),
@@ -216,15 +219,31 @@ fn stream_snapshot(gateway: &Gateway) -> anyhow::Result<()> {
         !gateway.is_remote()?,
         "a backup is streamed only on the gateway's machine: run this there, with `kubectl exec` or `ssh`"
     );
-    let Snapped { path, index, bytes } = gateway.call(&Snapshot::default())?;
-    let mut file = fs::File::open(&path).with_context(|| {
+    let made = gateway.call(&Snapshot::default())?;
+    let Snapped {
+        path, index, bytes, ..
+    } = &made;
+    let mut file = fs::File::open(path).with_context(|| {
         format!("the backup is in {path}, which only the gateway's user can read")
     })?;
-    fs::remove_file(&path).with_context(|| path.clone())?;
+    fs::remove_file(path).with_context(|| path.clone())?;
     (io::copy(&mut file, &mut out).and_then(|_| out.flush()))
         .context("the backup is incomplete")?;
     remark!("The backup has everything up to index {index}, in {bytes} bytes.");
-    Ok(())
+    Ok(made)
+}
+
+/// Such a backup is kept, since it may be the last one to be had. But a nightly job must notice.
+fn warn_if_unconfirmed(made: &Snapped) -> ExitCode {
+    let Some(time) = &made.unconfirmed_since else {
+        return ExitCode::SUCCESS;
+    };
+    eprintln!(
+        "warning: this node is out of touch with its cluster. The backup has its state of {}, and \
+         lacks later changes, revocations too. Make another one on a voter that reaches the leader",
+        proto::printable::line(time)
+    );
+    ExitCode::FAILURE
 }
 
 /// The section `cluster` of the configuration, for commands that work without a gateway.

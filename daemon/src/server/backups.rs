@@ -13,8 +13,6 @@ const RETRY_PAUSE: Duration = Duration::from_mins(1);
 
 pub(super) async fn run(schedule: BackupSchedule, handle: Handle, metrics: Arc<Metrics>) {
     loop {
-        // A voter that has yet to catch up would store an old or an empty state as its newest.
-        let _ = (handle.freshness().wait_for(|fresh| fresh.asked_ns != 0)).await;
         let made = make_if_due(&schedule, &handle).await;
         metrics.backup(made.is_ok());
         if let Err(error) = &made {
@@ -36,6 +34,13 @@ async fn make_if_due(schedule: &BackupSchedule, handle: &Handle) -> io::Result<D
     if let Some(age) = age.filter(|age| *age < schedule.every) {
         return Ok(schedule.every - age);
     }
+    // An outdated state must not pass for the newest backup, and push a better one out.
+    handle.catch_up().await.map_err(|own| {
+        let time = proto::time::rfc3339(own.state_ms);
+        io::Error::other(format!(
+            "this node is out of touch with its cluster, and has the state of {time}"
+        ))
+    })?;
     let name = format!("{}-{}.snapshot", handle.name(), now.strftime(STAMP));
     let path = schedule.dir.join(name);
     (handle.snapshot_to(path.clone()).await).map_err(io::Error::other)?;

@@ -187,6 +187,9 @@ pub struct Snapped {
     /// The index in the Raft log up to which it has everything.
     pub index: u64,
     pub bytes: u64,
+    /// The time of its state, if no leader has confirmed that it is current. Later changes are missing.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unconfirmed_since: Option<String>,
 }
 
 /// Lets the cluster go on with the present time.

@@ -1,5 +1,7 @@
 //! Commands that work on a data directory while no gateway has it.
 
+mod bootstrap;
+
 use super::undone;
 use crate::{
     clock,
@@ -101,7 +103,8 @@ pub(in crate::cli) fn join_first(cluster: &ClusterSettings) -> anyhow::Result<()
         return Ok(());
     }
     if let Some(secret) = &join.secret {
-        let identity = enter(cluster, &join.peers, secret, join.bootstrap)?;
+        let may_begin = join.bootstrap && bootstrap::is_in_time();
+        let identity = enter(cluster, &join.peers, secret, may_begin)?;
         match setup::is_authority(&identity) {
             true => tracing::warn!(
                 "all voters are empty, so a new cluster begins: {}",
@@ -218,9 +221,18 @@ pub(super) fn restore(
     // A node without an address becomes a cluster of its own.
     let address = cluster.advertise.as_deref();
     let stop = is_stopped.then(stops::after_restore);
-    let identity = setup::restore_with(
+    let backup = if file == Path::new("-") {
+        ensure!(
+            !io::IsTerminal::is_terminal(&io::stdin()),
+            "a backup is binary: redirect it from a file, and give `kubectl exec` -i without -t"
+        );
+        setup::Backup::read(Path::new("standard input"), io::stdin().lock())?
+    } else {
+        setup::Backup::open(file)?
+    };
+    let identity = setup::restore_from(
         &cluster.data_dir,
-        file,
+        &backup,
         &cluster.name,
         address,
         Bounds::default(),
