@@ -4,7 +4,7 @@ use crate::{
     admin::running::Starting,
     config::{self, Loaded, watch::Seen},
     hash, logs,
-    server::{Server, Source},
+    server::{MainThread, Server, Source},
     settings::Settings,
     spawner::{Spawner, privileges},
 };
@@ -28,6 +28,7 @@ pub struct ServeArgs {
 
 /// Runs `tollgate serve`.
 pub fn run(args: ServeArgs) -> anyhow::Result<ExitCode> {
+    let mut main = MainThread::new().context("cannot handle signals")?;
     // Not canonical: the file may be a link that is swapped.
     let path = std::path::absolute(&args.config).unwrap_or_else(|_| args.config.clone());
     let Some((mut loaded, mut seen)) = load(&args.config) else {
@@ -52,7 +53,12 @@ pub fn run(args: ServeArgs) -> anyhow::Result<ExitCode> {
             _ => tracing::warn!("{remark}"),
         }
     }
-    super::cluster::join_first(&loaded.settings.cluster).context("cannot join the cluster")?;
+    let joining = loaded.settings.cluster.clone();
+    let Some(joined) = main.unless_ended(move || super::cluster::join_first(&joining))? else {
+        tracing::info!("ended");
+        return Ok(ExitCode::SUCCESS);
+    };
+    joined.context("cannot join the cluster")?;
     if is_of_another_secret(&loaded.settings) {
         // Limits are named with the secret of the cluster that was joined just now.
         let Some(again) = load(&args.config) else {
@@ -67,7 +73,7 @@ pub fn run(args: ServeArgs) -> anyhow::Result<ExitCode> {
     let addresses = server.addresses().to_vec();
     let (_keep, stop) = tokio::sync::watch::channel(false);
     server
-        .run(stop, || {
+        .run_on(main, stop, || {
             drop(starting);
             for (address, listener) in addresses.iter().zip(&listeners) {
                 let scheme = if listener.tls.is_some() {
