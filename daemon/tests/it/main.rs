@@ -85,6 +85,7 @@ mod simulation;
 mod smuggling;
 mod snippets;
 mod spans;
+mod starting;
 mod stops;
 mod stored;
 mod terminal;
