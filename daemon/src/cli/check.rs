@@ -362,13 +362,10 @@ fn report_config(
             out.line(format!("{file}: {}", cluster.summary()));
         }
     }
+    let served = Configuration::new(view.clone(), &loaded, Control::default());
     Some(Checked {
         policies: loaded.policies().cloned().collect(),
-        served: Some(Configuration::new(
-            view.clone(),
-            &loaded,
-            Control::default(),
-        )),
+        served: Some(served.with_trusted_files(path.parent().unwrap_or(path))),
     })
 }
 

@@ -228,6 +228,12 @@ fn a_folder_may_allow_more_to_grants_and_servers_that_it_does_not_contain() {
     ];
     for (file, text, code, part) in [
         (
+            "grants/g",
+            "{ access: [one], client: laptop }",
+            0,
+            "`access`",
+        ),
+        (
             "access/support",
             "servers: { s: open }",
             1,
@@ -275,6 +281,48 @@ fn a_changed_setting_fails_a_strict_comparison() {
         let part = format!("configuration: may allow more: `cluster.{key}");
         check(&project, "new.yaml --strict --against old.yaml", 1, &part);
     }
+}
+
+#[test]
+fn two_checkouts_differ_in_what_their_files_trust_and_not_in_where_they_are() {
+    let text = "
+listeners: [{ address: '127.0.0.1:7420', tls: { cert: c, key: k, client_ca: clients.pem } }]
+admin: { tcp: { address: '127.0.0.1:7421', tls: { cert: c, key: k, client_ca: admins.pem } } }
+auth: { issuer: 'https://id.example.com', audience: gate, jwks: keys.json, ca_file: id.pem }
+servers: { s: { url: 'https://s.example.com', ca_file: s.pem, cert_file: c, key_file: k } }
+";
+    let project = Project::with("old/tollgate.yaml", text);
+    project.write("new/tollgate.yaml", text);
+    let line = "new/tollgate.yaml --strict --against old/tollgate.yaml";
+    for file in ["clients.pem", "admins.pem", "keys.json", "id.pem", "s.pem"] {
+        project.write(&format!("old/{file}"), "one");
+        project.write(&format!("new/{file}"), "another");
+        check(&project, line, 1, &format!("file {file}: may allow more"));
+        project.write(&format!("new/{file}"), "one");
+        check(&project, line, 0, "fine");
+    }
+}
+
+#[test]
+fn fewer_hosts_and_a_stricter_pin_pass_a_strict_comparison() {
+    let old = "hosts: [a, b, c]\nservers: { s: { url: 'https://s.example.com' } }";
+    let new = old
+        .replace("a, b, c", "c, a")
+        .replace("{ url", "{ pin: enforce, url");
+    let project = Project::with("old.yaml", old);
+    project.write("new.yaml", &format!("{new}\nreload_interval: 9s"));
+    check(
+        &project,
+        "new.yaml --strict --against old.yaml",
+        0,
+        "`hosts` loses",
+    );
+    check(
+        &project,
+        "old.yaml --strict --against new.yaml",
+        1,
+        "such changes: 2",
+    );
 }
 
 #[test]

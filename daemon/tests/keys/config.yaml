@@ -1,5 +1,5 @@
 # Samples for daemon/src/cli/check/every_key, which explains these keys.
-harmless: [.grants.label, .log*, .runtimes, .baseline.audit_args, .grants.moved]
+harmless: [.grants.label, .log*, .runtimes, .telemetry*, .reload_interval, .baseline.audit_args, .grants.moved]
 # Only a stored grant has `replaces` or `moved: true`.
 fixed: [Grant.replaces]
 values:

@@ -192,7 +192,7 @@ impl Resolver<'_> {
         }
         let ca_file = raw.ca_file.as_ref().map(|file| {
             self.authorities(file);
-            self.path(file)
+            self.machine_path(file)
         });
         let client = raw.client_id.as_ref();
         let client = client.map(|id| self.client(id, id.at, raw.client_secret.as_ref()));

@@ -202,7 +202,7 @@ impl Resolver<'_> {
         if let Err(why) = tls::client::identity(&chain?, &secret?) {
             self.error(cert.at, why);
         }
-        Some((self.path(cert), self.path(key)))
+        Some((self.machine_path(cert), self.machine_path(key)))
     }
 
     pub(super) fn url(&mut self, url: &Spanned<String>) -> Option<Uri> {

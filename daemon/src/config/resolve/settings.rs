@@ -135,9 +135,9 @@ impl Resolver<'_> {
         client_required: bool,
     ) -> TlsFiles {
         let files = TlsFiles {
-            cert: self.path(cert),
-            key: self.path(key),
-            client_ca: ca.map(|ca| self.path(ca)),
+            cert: self.machine_path(cert),
+            key: self.machine_path(key),
+            client_ca: ca.map(|ca| self.machine_path(ca)),
             client_required,
         };
         let mut readable = self.authorities(cert);

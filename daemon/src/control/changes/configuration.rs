@@ -6,6 +6,7 @@
 
 use crate::{
     config::{Loaded, PolicyDocument},
+    file,
     view::{AdminPerson, DefinedIn, Grant, Server, View},
 };
 use proto::{
@@ -17,7 +18,7 @@ use proto::{
     time::rfc3339,
 };
 use serde_json::{Map, Value, json};
-use std::{collections::BTreeMap, sync::Arc};
+use std::{collections::BTreeMap, path::Path, sync::Arc};
 
 /// The sections of a configuration whose content is compared as the view has it.
 const IN_VIEW: [&str; 5] = [
@@ -65,6 +66,8 @@ pub(crate) struct Configuration {
     pub(crate) view: Arc<View>,
     /// The policies of the files.
     pub(super) policies: BTreeMap<String, Arc<PolicyDocument>>,
+    /// The contents of the files with keys and authorities, by their paths as they were written.
+    pub(super) trusted: BTreeMap<String, Vec<u8>>,
     /// The view's entries for each grant, one for each token.
     grants: BTreeMap<GrantId, Vec<(TokenHash, Arc<Grant>)>>,
     stored: Control,
@@ -104,12 +107,36 @@ impl Configuration {
         Self {
             view,
             policies: BTreeMap::new(),
+            trusted: BTreeMap::new(),
             grants,
             stored: Control::default(),
             servers: Value::Null,
             access: Value::Null,
             settings: Value::Null,
         }
+    }
+
+    /// Reads the key sets and authorities that it trusts, as far as this machine has them. Their
+    /// paths start at `base`.
+    pub(crate) fn with_trusted_files(mut self, base: &Path) -> Self {
+        let mut open = vec![("", &self.settings), ("", &self.servers)];
+        while let Some((key, value)) = open.pop() {
+            match (key, value) {
+                (_, Value::Object(keys)) => {
+                    open.extend(keys.iter().map(|(key, own)| (&**key, own)))
+                }
+                (_, Value::Array(items)) => open.extend(items.iter().map(|item| (key, item))),
+                ("jwks" | "client_ca" | "ca_file", Value::String(path))
+                    if !self.trusted.contains_key(path) =>
+                {
+                    let content = file::regular(&base.join(path), file::PEM_BYTES).ok();
+                    self.trusted
+                        .extend(content.map(|content| (path.clone(), content)));
+                }
+                _ => {}
+            }
+        }
+        self
     }
 
     /// Leaves out these settings, such as `bounds.counters`.

@@ -6,7 +6,7 @@ use super::{
     configuration::Part,
     keys::{self, ChangedKey},
 };
-use crate::view::View;
+use crate::view::{PinMode, View};
 use proto::{admin::people::AdminRole, identity::Who, time::parse_rfc3339};
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -16,7 +16,11 @@ use std::collections::BTreeSet;
 fn is_without_effect(part: Part, path: &[&str]) -> bool {
     matches!(
         (part, path),
-        (Part::Grant, ["label"]) | (Part::Settings, ["log" | "runtimes", ..])
+        (Part::Grant, ["label"])
+            | (
+                Part::Settings,
+                ["log" | "runtimes" | "telemetry" | "reload_interval", ..]
+            )
     )
 }
 
@@ -181,10 +185,21 @@ fn meaning(
             let [before, after] = [was, is].map(|end| end.unwrap_or("never"));
             (effect, format!("expires {before} → {after}"))
         }
-        (Part::Server, ["pin"]) => (
-            MayAllowMore,
-            format!("`pin`, from {} to {}, changes", was?, is?),
-        ),
+        (Part::Grant, ["access"]) if items(key.was?) == items(key.is?) => {
+            (Harmless, key.sentence.clone())
+        }
+        (Part::Settings, ["hosts" | "origins"]) => {
+            let [before, after] = [key.was?, key.is?].map(items);
+            let gains = after.iter().any(|name| !before.contains(name));
+            let effect = if gains { MayAllowMore } else { Harmless };
+            (effect, key.sentence.clone())
+        }
+        (Part::Server, ["pin"]) => {
+            let [was, is] = [was, is].map(|mode| mode.unwrap_or(PinMode::default().as_str()));
+            let is_stricter = is == PinMode::Enforce.as_str() || was == PinMode::Off.as_str();
+            let effect = if is_stricter { Harmless } else { MayAllowMore };
+            (effect, format!("`pin`, from {was} to {is}, changes"))
+        }
         (Part::Person, ["role"]) => {
             let [before, after] = [key.was?, key.is?].map(|own| AdminRole::deserialize(own).ok());
             let effect = if before? < after? {
@@ -200,6 +215,13 @@ fn meaning(
         ),
         _ => return None,
     })
+}
+
+/// A single value stands for a list of one.
+fn items(value: &Value) -> &[Value] {
+    value
+        .as_array()
+        .map_or(std::slice::from_ref(value), Vec::as_slice)
 }
 
 fn has_who(document: &Value) -> bool {

@@ -25,6 +25,11 @@ use proto::{
 };
 use std::collections::{BTreeMap, BTreeSet};
 
+/// Most changes that an audit line names.
+const RECORDED_MAX: usize = 8;
+/// The audit trail cuts a longer `detail`.
+const TEXT_BYTES: usize = 256;
+
 /// Whether a request can pass after a change that was denied or held before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Effect {
@@ -83,6 +88,30 @@ pub(crate) fn sentences<'d>(
     lines
 }
 
+/// As many whole sentences as the trail keeps, and the number of the others. If not even the first
+/// one fits, it is shortened.
+pub(super) fn summary(differences: &[Difference]) -> String {
+    let lists = (1..=RECORDED_MAX)
+        .rev()
+        .map(|count| sentences(differences, count));
+    let mut texts = lists.map(|list| list.join("; "));
+    texts
+        .find(|text| text.len() <= TEXT_BYTES)
+        .unwrap_or_else(|| {
+            let mut list = sentences(differences, 1);
+            let first = std::mem::replace(&mut list[0], "…".to_owned());
+            let end = list.join("; ");
+            let kept = first.floor_char_boundary(TEXT_BYTES - end.len());
+            format!("{}{end}", &first[..kept])
+        })
+}
+
+/// What the audit line says about the change of a stored grant, access set or server.
+pub(crate) fn audit_detail(kind: Kind, old: Option<&[u8]>, new: Option<&[u8]>) -> Option<String> {
+    let differences = sorted(of_stored_document(kind, old, new));
+    (!differences.is_empty()).then(|| summary(&differences))
+}
+
 /// All differences outside policies, with those that may allow more first.
 pub(crate) fn compare(old: &Configuration, new: &Configuration) -> Vec<Difference> {
     let of_baseline = report::baseline_changes(&old.view.baseline, &new.view.baseline);
@@ -95,6 +124,12 @@ pub(crate) fn compare(old: &Configuration, new: &Configuration) -> Vec<Differenc
         let [was, is] = [old, new].map(|side| side.document(part, name));
         let found = effects::differences(&context, part, was, is).into_iter();
         all.extend(found.map(|difference| difference.about(&part.subject(name))));
+    }
+    for (file, is) in &new.trusted {
+        if old.trusted.get(file).is_some_and(|was| was != is) {
+            let changed = Difference::new(Effect::MayAllowMore, "has other keys or authorities");
+            all.push(changed.about(&format!("file {file}")));
+        }
     }
     let views = [&*old.view, &*new.view];
     for (subject, what) in reordered(views).into_iter().chain(resolved(views)) {

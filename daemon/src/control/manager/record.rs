@@ -3,7 +3,7 @@
 use super::{
     super::{
         builder::ViewBuilder,
-        changes::{Configuration, Difference, compare_with_policies, sentences},
+        changes::{Configuration, compare_with_policies, summary},
     },
     ViewManager,
 };
@@ -11,11 +11,6 @@ use crate::{config::Loaded, tasks::spawn};
 use proto::control::Control;
 use std::sync::Arc;
 use tokio::task::spawn_blocking;
-
-/// Most changes that the line names.
-const RECORDED_MAX: usize = 8;
-/// The trail cuts a longer `detail`.
-const TEXT_BYTES: usize = 256;
 
 impl ViewManager {
     /// Writes an audit line if the node serves something else with its new files than with those
@@ -44,22 +39,4 @@ impl ViewManager {
             }
         });
     }
-}
-
-/// As many whole sentences as the trail keeps, and the number of the others. If not even the first
-/// one fits, it is shortened.
-fn summary(differences: &[Difference]) -> String {
-    let lists = (1..=RECORDED_MAX)
-        .rev()
-        .map(|count| sentences(differences, count));
-    let mut texts = lists.map(|list| list.join("; "));
-    texts
-        .find(|text| text.len() <= TEXT_BYTES)
-        .unwrap_or_else(|| {
-            let mut list = sentences(differences, 1);
-            let first = std::mem::replace(&mut list[0], "…".to_owned());
-            let end = list.join("; ");
-            let kept = first.floor_char_boundary(TEXT_BYTES - end.len());
-            format!("{}{end}", &first[..kept])
-        })
 }
