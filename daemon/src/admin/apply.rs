@@ -13,7 +13,7 @@ use crate::{
     clock,
     control::{
         Objection, WriteError, Writer,
-        changes::{compare_stored, sentences},
+        changes::{audit_detail, compare_stored, sentences},
         plan::{Action, Plan, is_for_people, plan, revokes, with_files},
     },
 };
@@ -227,15 +227,17 @@ fn audit_action(action: Action, kind: Kind) -> &'static str {
     }
 }
 
-/// The revisions before and after the change of a policy. The change is made only if the first is still the present one.
+/// What the audit line says about a change. It is made only if the old document is still present.
 async fn detail(state: &AdminState, change: &Change) -> Option<String> {
-    if change.kind != Kind::Policy {
-        return None;
-    }
     let known = state.cluster.control().borrow().clone();
     let old = known
         .get(change.kind, &change.name)
         .and_then(|old| old.body.clone());
+    if change.kind != Kind::Policy {
+        // A folder can have many thousands of documents, and other tasks share this thread.
+        tokio::task::coop::consume_budget().await;
+        return audit_detail(change.kind, old.as_deref(), change.body.as_deref());
+    }
     Some(compare::revisions(
         &compare::compare(None, &change.name, None, [old, change.body.clone()]).await,
     ))

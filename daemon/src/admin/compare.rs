@@ -101,9 +101,12 @@ pub(super) fn move_warnings(compared: &mut Compared, remarks: &mut Vec<String>) 
     remarks.append(&mut compared.remarks);
 }
 
-/// For the audit line.
+/// For the audit line. It quotes no rule, because the values in rules can be confidential.
 pub(super) fn revisions(compared: &Compared) -> String {
     let old = compared.old_revision.as_deref().unwrap_or("none");
     let new = Some(compared.new_revision.as_str()).filter(|new| !new.is_empty());
-    format!("old revision {old}, new revision {}", new.unwrap_or("none"))
+    let new = new.unwrap_or("none");
+    let widens = !compared.allowing_more.is_empty();
+    let effect = if widens { ", which may allow more" } else { "" };
+    format!("old revision {old}, new revision {new}{effect}")
 }

@@ -193,6 +193,22 @@ fn a_dry_run_names_a_grant_that_gets_another_policy() {
 }
 
 #[test]
+fn the_trail_names_the_policy_that_a_folder_or_a_command_gives_a_grant() {
+    let _simulation = Simulation::start();
+    let world = World::new();
+    world.apply(&[]);
+    world.write("policies/open.yaml", "version: \"1\"\ndefault: allow\n");
+    world.write("grants/a.yaml", "servers: { s: open }");
+    world.apply(&[]);
+    let set = ask(&world.gate, &["grant", "set", "b", "--server", "s=open"]);
+    assert!(set.status.success(), "{}", told(&set));
+    let detail = r#"may allow more: `servers.s` changes from "p" to "open""#;
+    let lines = world.gate.audit(2, |line| line["detail"] == detail);
+    assert_eq!(lines[0]["action"], "grant.put");
+    assert_eq!(lines[1]["action"], "grant.amend");
+}
+
+#[test]
 fn a_rotation_ends_all_earlier_tokens_with_its_overlap() {
     let _simulation = Simulation::start();
     let world = World::new();

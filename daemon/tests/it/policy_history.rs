@@ -113,7 +113,15 @@ fn a_policy_that_is_replaced_by_mistake_is_announced_recorded_and_brought_back()
         ("policy.rollback", lax, strict),
     ];
     let expected = expected.map(|(action, old, new)| {
-        json!([action, format!("old revision {old}, new revision {new}")])
+        let effect = if new == lax {
+            ", which may allow more"
+        } else {
+            ""
+        };
+        json!([
+            action,
+            format!("old revision {old}, new revision {new}{effect}")
+        ])
     });
     assert_eq!(lines.collect::<Vec<_>>(), expected);
 }

@@ -1,6 +1,7 @@
 //! Finds the keys in which two documents differ, and describes them without showing a secret.
 
 use super::configuration::Part;
+use proto::grant::without_tokens;
 use serde_json::Value;
 use std::collections::BTreeSet;
 
@@ -108,7 +109,7 @@ fn described(part: Part, path: &[&str], was: Option<&Value>, is: Option<&Value>)
 }
 
 fn shortened(value: &Value) -> String {
-    let text = value.to_string();
+    let text = without_tokens(&value.to_string());
     let is_long = text.chars().nth(VALUE_CHARS_MAX).is_some();
     let cut = if is_long { "…" } else { "" };
     format!("{text:.VALUE_CHARS_MAX$}{cut}")
