@@ -12,7 +12,7 @@ use super::{
 };
 use crate::{
     clock,
-    control::{Objection, WriteError, Writer, edit},
+    control::{Objection, WriteError, Writer, changes, edit},
 };
 use ::cluster::handle::Error;
 use http::StatusCode;
@@ -245,15 +245,31 @@ async fn written_here(
     change: impl Future<Output = Result<Written, WriteError>>,
 ) -> Result<Written, AdminError> {
     let change = quorum::change(&state.cluster, async {
+        let stored = || state.cluster.control().borrow().get(kind, name).cloned();
+        let before = stored().and_then(|own| own.body);
         let written = change.await.map_err(|error| failed(kind, name, error))?;
         let version = Some(written.version);
+        // A document of another version is not the result of this change.
+        let detail = match stored() {
+            Some(after) if after.version != written.version => None,
+            after => {
+                let after = after.and_then(|own| own.body);
+                changes::audit_detail(kind, before.as_deref(), after.as_deref())
+            }
+        };
         Ok::<_, ChangeError>(ChangeResult {
             reply: written,
             version,
-            detail: None,
+            detail,
         })
     });
-    let mut written = Box::pin(audited(state, caller, action, Some(name), change)).await?;
+    let outcome = Box::pin(audited(state, caller, action, Some(name), change)).await;
+    let mut written = outcome.map_err(|(status, mut why)| {
+        if status.is_server_error() && kind == Kind::Grant && imported::is_in_files(state, name) {
+            why += "\nThe grant is still in this node's files: repeat the command to take it out";
+        }
+        (status, why)
+    })?;
     if kind == Kind::Grant {
         written
             .remarks

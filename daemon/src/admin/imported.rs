@@ -21,6 +21,8 @@ use tokio::task::spawn_blocking;
 const NODES_WAIT: Duration = Duration::from_secs(2);
 /// Most grants about which the other nodes are asked at once.
 const AT_ONCE: usize = 32;
+/// Most grants that one warning names.
+const NAMED_MAX: usize = 20;
 
 /// A stored grant that was imported, with this node's files.
 struct StoredImport {
@@ -79,6 +81,33 @@ pub(super) fn live_entries(state: &AdminState, id: &str) -> Vec<String> {
         .collect()
 }
 
+/// A warning about grants that have left the files and are not stored, as after a restore.
+pub(super) fn lost_grants(state: &AdminState) -> Option<String> {
+    let confirmed = *state.cluster.freshness().borrow();
+    let control = state.cluster.control().borrow().clone();
+    let is_known = confirmed.asked_ns != 0 && control.version() >= confirmed.version;
+    let files = state.reload_state.files().filter(|_| is_known)?;
+    let ids = files
+        .moved_grants
+        .iter()
+        .filter_map(|grant| grant["id"].as_str());
+    let lost =
+        ids.filter(|id| control.get(Kind::Grant, id).is_none() && !files.has(Kind::Grant, id));
+    let lost = Vec::from_iter(lost.take(NAMED_MAX)).join(", ");
+    (!lost.is_empty()).then(|| format!(
+        "these grants have moved into the gateway, which does not have them: {}. Give each a new \
+         token with `tollgate grant create`, or delete its comment in the configuration",
+        proto::printable::line(&lost)
+    ))
+}
+
+/// Whether the grant was imported, and this node's files have it.
+pub(super) fn is_in_files(state: &AdminState, id: &str) -> bool {
+    let files = state.reload_state.files();
+    let mut grants = files.iter().flat_map(|files| files.view.grants.values());
+    grants.any(|grant| *grant.id == *id && proto::grant::is_imported(grant.label.as_deref()))
+}
+
 /// A sentence for each other node whose files have the grant, or may have it.
 async fn entries_elsewhere(state: &AdminState, id: String) -> Vec<String> {
     let Some(version) = StoredImport::of(state, &id).map(|own| own.version) else {
@@ -92,9 +121,11 @@ async fn entries_elsewhere(state: &AdminState, id: String) -> Vec<String> {
     let mut found = Vec::new();
     for (node, reply) in all.replies {
         match reply.entries {
-            Some(entries) => found.extend(entries.iter().map(|entry| format!("on {node}, {entry}"))),
+            Some(entries) => {
+                found.extend(entries.iter().map(|entry| format!("on {node}, {entry}")))
+            }
             None => found.push(format!(
-                "{node} runs an earlier release, and may serve the grant `{id}` from its files: upgrade it"
+                "{node} runs an earlier release, and its files may still have the grant `{id}`"
             )),
         }
     }

@@ -46,6 +46,7 @@ pub(super) async fn status(state: &AdminState, stops: Vec<admin::stop::Stop>) ->
             failing.chain(super::pins::warnings(state, view))
         }),
     );
+    warnings.extend(super::imported::lost_grants(state));
     let draining = state.draining.load(Relaxed);
     let audit = &state.audit;
     Status {

@@ -56,6 +56,8 @@ pub struct Loaded {
     pub(crate) resources: Resources,
     /// Where each grant is written, by its id.
     pub(crate) grant_places: BTreeMap<String, grant_entry::GrantEntry>,
+    /// What its comments say of the grants that have moved: see [`grant_entry::moved`].
+    pub(crate) moved_grants: Vec<serde_json::Value>,
     pub(crate) server_files: ServerFiles,
     /// It was loaded by [`load_for_review`], and cannot serve.
     is_for_review: bool,

@@ -1,6 +1,9 @@
 //! One view from the files and the cluster. What did not change is not read, compiled or bound again.
 
-use super::imported::{self, Leftover};
+use super::{
+    file_ends::FileEnds,
+    imported::{self, Leftover},
+};
 use crate::{
     config::{
         AccessSet, Bindings, Entry, FileProblem, GrantDocument, Loaded, PolicyDocument, Reading,
@@ -24,7 +27,7 @@ use std::{
 
 /// Most errors that are kept for one resource.
 pub(super) const WHY_MAX: usize = 4;
-const ENDED_BY_FILE: &str = "this node's files revoke it, or lack the imported entry that it needs. \
+const ENDED_BY_FILE: &str = "this node's files have ended it, or lack the imported entry that it needs. \
     `tollgate grant revoke` ends it on every node";
 
 /// Builds views, and remembers what it read.
@@ -38,6 +41,7 @@ pub(crate) struct ViewBuilder {
     /// Grows with every change of what grants are bound to.
     epoch: u64,
     rejected: Rejected,
+    pub(super) file_ends: FileEnds,
 }
 
 type Cache<T> = HashMap<String, Arc<CachedResource<T>>, RandomState>;
@@ -198,6 +202,7 @@ impl ViewBuilder {
         self.bound
             .retain(|name, _| control.get(Kind::Grant, name).is_some());
 
+        self.file_ends.forget_deleted(control);
         let mut failures = Failures::default();
         let mut resources = files.resources.clone();
         let servers = control.iter(Kind::Server);
@@ -234,7 +239,8 @@ impl ViewBuilder {
             let copy = cached.value.as_deref().filter(|own| own.replaces.is_some());
             let entries = copy.map_or_else(Vec::new, |copy| imported::leftovers(files, copy));
             if let Some(copy) = copy
-                && (entries.iter().any(|left| left.entry.revoked)
+                && (self.file_ends.note(copy, resource.version, &entries)
+                    || entries.iter().any(|left| left.entry.revoked)
                     || imported::lacks_entry(files, copy))
             {
                 failures.add(resource, (!copy.revoked).then(|| ENDED_BY_FILE.to_owned()));

@@ -64,7 +64,7 @@ impl Leftover<'_> {
             )
         } else if !self.stored.moved {
             Some(
-                "Removing the entry ends the grant: `tollgate grant set` or `grant rotate` moves it once all voters are upgraded",
+                "Removing the entry ends the grant: `tollgate grant set` or `grant rotate` moves it once all nodes run this release",
             )
         } else {
             None

@@ -10,6 +10,7 @@ mod record;
 use super::{
     builder::ViewBuilder,
     check::{Objection, check_changes, read_server},
+    file_ends::FileEnds,
     stops::StopKeeper,
 };
 use crate::{
@@ -196,6 +197,7 @@ impl ViewManager {
     /// limits are denied until it can.
     pub async fn begin(&mut self) -> anyhow::Result<()> {
         let rejected = |why| anyhow::anyhow!("the configuration cannot be activated: {why}");
+        self.builder.file_ends = FileEnds::load(&self.settings.cluster.data_dir)?;
         StopKeeper::start(
             self.targets.cluster.clone(),
             self.targets.views.clone(),
@@ -446,8 +448,14 @@ impl ViewManager {
     /// Builds a view on a thread that serves no requests.
     async fn build(&mut self, files: Arc<Loaded>) -> Result<View, ActivationError> {
         let (control, mut builder) = (self.control(), std::mem::take(&mut self.builder));
+        let data_dir = self.settings.cluster.data_dir.clone();
         let work = move || {
-            let view = builder.build(&files, &control, 0);
+            let mut view = builder.build(&files, &control, 0);
+            if let Err(why) = builder.file_ends.save(&data_dir) {
+                view.warnings.push(format!(
+                    "a restart will forget which grants the files have ended: {why}"
+                ));
+            }
             (view, builder)
         };
         match self.revoking_meanwhile(spawn_blocking(work)).await {

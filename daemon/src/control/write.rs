@@ -9,6 +9,7 @@ use cluster::{
 };
 use proto::{
     admin::control::Written,
+    command::Role,
     control::{BODY_BYTES_MAX, Change, Control, Kind, Refusal, Resource},
     grant::TokenHash,
 };
@@ -29,7 +30,7 @@ const ACTIVE_WAIT: Duration = Duration::from_secs(5);
 const CHANGE_BYTES: usize = 24;
 /// How often an unconditional change is tried when others change the same resource.
 const TRIES: usize = 4;
-/// Voters that know these rules also know a grant's key `moved`.
+/// Nodes that know these rules also know a grant's key `moved`.
 const MOVED_RULES: u32 = 7;
 
 pub struct Writer<'a> {
@@ -182,11 +183,19 @@ impl Writer<'_> {
         if new.get("revoked") == Some(&Value::Bool(true)) {
             // A revocation needs no entry anyway, and nodes of earlier releases must understand it.
             new.shift_remove("moved");
-        } else if has_entry && self.cluster.has_rules(MOVED_RULES).await? {
+        } else if has_entry && self.do_all_know_moved().await? {
             new.insert("moved".into(), true.into());
         }
         change.body = Some(Value::Object(new).to_string().into_bytes().into());
         Ok(())
+    }
+
+    /// The cluster's rules say nothing of its lease clients, which read the grants too.
+    async fn do_all_know_moved(&self) -> Result<bool, Error> {
+        let members = self.cluster.status().await?.members;
+        let mut clients = members.iter().filter(|member| member.role == Role::Client);
+        let do_clients_know = clients.all(|client| client.rules_max >= MOVED_RULES);
+        Ok(do_clients_know && self.cluster.has_rules(MOVED_RULES).await?)
     }
 
     async fn write(

@@ -269,6 +269,7 @@ impl Resolver<'_> {
             base: self.base.clone(),
             resources,
             grant_places,
+            moved_grants: super::grant_entry::moved(text),
             server_files: std::mem::take(&mut self.server_files),
             is_for_review: self.is_for_review,
         })
