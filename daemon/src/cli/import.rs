@@ -225,7 +225,10 @@ fn undo(args: &ImportArgs, file: &Document, backups: &Backups<'_>) -> anyhow::Re
     })?;
     let original = file.with_text(&edit::restore(file, backup)?)?;
     let (mut changes, mut ignored) = (Changes::default(), Ignored::default());
+    let mut undone = None;
     if original.text == file.text {
+        // An earlier undo may have failed to revoke.
+        undone = backups.last_undone()?;
         let remark = format!("nothing to put back in {}", path.display());
         changes.said.push(remark);
     } else {
@@ -262,7 +265,11 @@ fn undo(args: &ImportArgs, file: &Document, backups: &Backups<'_>) -> anyhow::Re
         .config()
         .into_iter()
         .chain([args.out.join(setup::CONFIG)]);
-    Ok(revoke::unused_grants(file, &original, configs))
+    Ok(revoke::unused_grants(
+        undone.as_ref().unwrap_or(file),
+        &original,
+        configs,
+    ))
 }
 
 fn print(text: &str) -> io::Result<()> {

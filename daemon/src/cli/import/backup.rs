@@ -137,6 +137,17 @@ impl<'a> Backups<'a> {
         copy.with_added_extension(CONFIG_EXTENSION).read_link().ok()
     }
 
+    /// The file as it was before its last undo.
+    pub(super) fn last_undone(&self) -> anyhow::Result<Option<Document>> {
+        let first = self.file.path.with_added_extension(BEFORE_UNDO);
+        let later = (2..).map(|number| PathBuf::from(format!("{}-{number}", first.display())));
+        let last = later
+            .take_while(|path| path.symlink_metadata().is_ok())
+            .last();
+        let text = read(&last.unwrap_or(first))?;
+        text.map(|text| self.file.with_text(&text)).transpose()
+    }
+
     /// Plans a copy of the file as it is now, because the entries that an undo replaces may have been edited.
     pub(super) fn before_undo(&self, restored: &Document, changes: &mut Changes) {
         let path = unused(&self.file.path.with_added_extension(BEFORE_UNDO));

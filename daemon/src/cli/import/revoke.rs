@@ -1,9 +1,10 @@
 //! Ends the tokens that `import --undo` has taken out of a client's file.
 
-use super::{app, document::Document, quoted, read, setup, stored};
+use super::{app, document::Document, read, setup, stored};
 use crate::{
+    admin::running::{self, GatewayNote},
     cli::{resources, status::Gateway},
-    config::grant_entry,
+    config::{default_admin_socket, grant_entry},
     hash::hash_token,
 };
 use anyhow::{Context as _, ensure};
@@ -12,7 +13,7 @@ use proto::{
     grant::is_imported,
 };
 use std::{
-    collections::{BTreeSet, HashSet},
+    collections::{BTreeMap, HashSet},
     path::{Path, PathBuf},
     process::ExitCode,
 };
@@ -24,7 +25,7 @@ struct UnusedToken<'a> {
     label: String,
 }
 
-/// Revokes the imported grants whose tokens only `before` has. It fails if one is known to remain.
+/// Revokes the imported grants whose tokens only `before` has. It fails if one may remain.
 pub(super) fn unused_grants(
     before: &Document,
     after: &Document,
@@ -42,23 +43,34 @@ pub(super) fn unused_grants(
     }));
     let mut code = ExitCode::SUCCESS;
     let mut seen = HashSet::new();
-    for config in configs {
+    let mut configs = configs.chain(std::iter::once_with(running_configs).flatten());
+    while !tokens.is_empty()
+        && let Some(config) = configs.next()
+    {
         let is_new = config.canonicalize().is_ok_and(|path| seen.insert(path));
-        if is_new
-            && !tokens.is_empty()
-            && let Err(why) = revoke(&config, &mut tokens)
-        {
+        if is_new && let Err(why) = revoke(&config, &mut tokens) {
             remark!("error: {}: {why:#}", config.display());
             code = ExitCode::FAILURE;
         }
     }
     for token in tokens {
         remark!(
-            "warning: a token may still be valid: run `tollgate grant revoke --label {}` at its gateway",
-            quoted(Path::new(&token.label))
+            "error: the token of {} may still be valid: repeat this while its gateway runs, and name that gateway's folder with --out",
+            token.label
         );
+        code = ExitCode::FAILURE;
     }
     code
+}
+
+/// The configurations of this user's running gateways.
+fn running_configs() -> Vec<PathBuf> {
+    let sockets = running::elsewhere()
+        .into_iter()
+        .chain([default_admin_socket()]);
+    sockets
+        .filter_map(|socket| GatewayNote::read(&socket)?.config)
+        .collect()
 }
 
 /// Leaves the tokens that this configuration's gateway has not ended.
@@ -71,9 +83,12 @@ fn revoke(config: &Path, tokens: &mut Vec<UnusedToken<'_>>) -> anyhow::Result<()
         .flatten()
         .filter(|grant| is_imported(grant.label.as_ref().map(|label| label.as_str())));
     if let Some(gateway) = stored::running(config) {
-        let ids = moved.iter().filter_map(|grant| grant["id"].as_str());
-        let ids = ids.chain(imported.map(|grant| grant.id.as_str())).collect();
-        return revoke_at(&gateway, &ids, tokens);
+        let of_notes = moved
+            .iter()
+            .filter_map(|grant| grant["id"].as_str().zip(grant["label"].as_str()));
+        let of_entries =
+            imported.filter_map(|grant| Some((grant.id.as_str(), grant.label.as_ref()?.as_str())));
+        return revoke_at(&gateway, &of_notes.chain(of_entries).collect(), tokens);
     }
     grants.as_ref().context("the file has errors")?;
     let id_of = |token: &UnusedToken<'_>| {
@@ -95,24 +110,38 @@ fn revoke(config: &Path, tokens: &mut Vec<UnusedToken<'_>>) -> anyhow::Result<()
     let stored = Vec::from_iter(stored.filter_map(|grant| grant["id"].as_str()));
     ensure!(
         stored.is_empty(),
-        "start its gateway, and run `tollgate grant revoke` for these stored grants: {}",
+        "only a running gateway can revoke these stored grants: {}",
         stored.join(", ")
     );
     Ok(())
 }
 
-/// A running gateway ends a grant on every node. `imported` has the ids of grants that count as
-/// imported even if a command has changed their labels; other grants may have further users.
+/// A running gateway ends a grant on every node. `labels` has those that imports gave, by id, since
+/// a command may have changed them. A grant that no import made may have other users, and stays.
 fn revoke_at(
     gateway: &Gateway,
-    imported: &BTreeSet<&str>,
+    labels: &BTreeMap<&str, &str>,
     tokens: &mut Vec<UnusedToken<'_>>,
 ) -> anyhow::Result<()> {
     let mut is_confirmed = true;
-    for grant in gateway.call(&GetGrants {})?.grants {
-        let is_own = |token: &UnusedToken<'_>| stored::has_token(&grant, token.text);
-        let is_of_import = imported.contains(&*grant.id) || is_imported(grant.label.as_deref());
-        if !is_of_import || !tokens.iter().any(is_own) {
+    let grants = gateway.call(&GetGrants {})?.grants;
+    // A rotation has replaced these entries' tokens, or their grants are gone.
+    let is_unknown = |token: &&UnusedToken<'_>| {
+        !grants
+            .iter()
+            .any(|grant| stored::has_token(grant, token.text))
+    };
+    let replaced: HashSet<String> = tokens
+        .iter()
+        .filter(is_unknown)
+        .map(|token| token.label.clone())
+        .collect();
+    for grant in &grants {
+        let is_own = |token: &UnusedToken<'_>| stored::has_token(grant, token.text);
+        let label = labels.get(&*grant.id).copied().or(grant.label.as_deref());
+        let is_rotated = grant.origin != "file" && label.is_some_and(|own| replaced.contains(own));
+        let is_unused = is_imported(label) && tokens.iter().any(is_own);
+        if !is_rotated && !is_unused {
             continue;
         }
         if grant.state != "revoked" {
@@ -125,6 +154,9 @@ fn revoke_at(
         }
         tokens.retain(|token| !is_own(token));
     }
+    tokens.retain(|token| {
+        !replaced.contains(&token.label) || !labels.values().any(|own| *own == token.label)
+    });
     ensure!(is_confirmed, "not every node has confirmed the revocations");
     Ok(())
 }

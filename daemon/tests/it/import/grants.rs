@@ -74,7 +74,8 @@ fn import_at(gate: &Gate, arguments: &[&str]) -> std::process::Output {
     let mut command = support::program(support::tollgate_binary());
     command
         .current_dir(gate.dir.path())
-        .env("HOME", gate.path("home"));
+        .env("HOME", gate.path("home"))
+        .env("XDG_RUNTIME_DIR", gate.path("run"));
     command
         .args(["import", ".mcp.json"])
         .args(arguments)
@@ -104,6 +105,7 @@ fn ended_tokens_leave_the_file_and_do_not_return_with_another_data_directory() {
     let elsewhere = after.replace("data_dir: data", "data_dir: other");
     fs::write(gate.path("tollgate.yaml"), elsewhere).unwrap();
     let gate = gate.restart(Signal::INT);
+    assert_says(&said(&gate, "status"), "does not have them: mail, notes");
     assert_eq!(status(&gate, "mail", &mail), 401);
     assert_eq!(status(&gate, "notes", &notes), 401);
 }
@@ -142,8 +144,12 @@ fn another_nodes_entry_is_named_and_no_folder_or_deletion_brings_it_back() {
 #[test]
 fn an_undo_ends_its_tokens_at_a_running_gateway() {
     let server = upstream();
-    let (gate, [mail, notes]) = start(imported(&server.url()));
+    let (gate, [mail, mut notes]) = start(imported(&server.url()));
     done(&gate, "grant set mail --label Mine");
+    notes.text = done(&gate, "grant rotate notes").trim().to_owned();
+    let astray = import_at(&gate, &["--undo", "--out", "elsewhere"]);
+    assert!(!astray.status.success());
+    assert_says(&told(&astray), "--out");
     let undone = import_at(&gate, &["--undo"]);
     assert!(undone.status.success(), "{}", told(&undone));
     assert_eq!(status(&gate, "mail", &mail), 401);
@@ -153,19 +159,24 @@ fn an_undo_ends_its_tokens_at_a_running_gateway() {
 #[test]
 fn an_undo_without_the_gateway_revokes_in_the_file_and_fails_for_a_stored_grant() {
     let server = upstream();
-    let (mut gate, [_, notes]) = start(imported(&server.url()));
+    let (mut gate, [mail, notes]) = start(imported(&server.url()));
     done(&gate, "grant set mail --label Mine");
     gate.signal(Signal::INT);
     gate.wait();
     let undone = import_at(&gate, &["--undo"]);
     assert!(!undone.status.success());
     assert_says(&told(&undone), "these stored grants: mail");
+    let mut gate = gate.restart_ended();
+    assert_eq!(status(&gate, "notes", &notes), 401);
+    assert!(import_at(&gate, &["--undo"]).status.success());
+    assert_eq!(status(&gate, "mail", &mail), 401);
+    gate.signal(Signal::INT);
+    gate.wait();
     assert_says(
         &told(&import_at(&gate, &["--write"])),
         "mail: was imported before",
     );
     assert_says(&config(&gate), "id: mail-2");
-    assert_eq!(status(&gate.restart_ended(), "notes", &notes), 401);
 }
 
 #[test]
@@ -276,6 +287,30 @@ fn an_edit_of_the_file_still_ends_a_grant_that_a_command_has_changed() {
     let refused = ask(&gate, &["grant", "delete", "notes"]);
     assert_says(&told(&refused), "`notes` would be again what it is");
     assert_eq!(status("notes", &notes), 401);
+}
+
+#[test]
+fn a_grant_that_its_file_has_ended_stays_so_after_an_edit_and_a_restart() {
+    let server = upstream();
+    let (gate, [mail, notes]) = start(imported(&server.url()));
+    leave_entry(&gate, "grant set mail --label Mine");
+    leave_entry(&gate, "grant set notes --label Mine");
+    let original = config(&gate);
+    let ended = original
+        .replace("id: mail\n", "id: mail\n    revoked: true\n")
+        .replace(
+            "id: notes\n",
+            "id: notes\n    expires: 2020-01-01T00:00:00Z\n",
+        );
+    edit(&gate, &ended).unwrap();
+    edit(&gate, &original).unwrap_err();
+    let gate = gate.restart(Signal::INT);
+    assert_eq!(status(&gate, "mail", &mail), 401);
+    assert_eq!(status(&gate, "notes", &notes), 401);
+
+    // A revocation that is stored already, as after a lost reply, still cleans the file.
+    leave_entry(&gate, "grant revoke mail");
+    assert_says(&said(&gate, "grant revoke mail"), "has moved");
 }
 
 #[test]

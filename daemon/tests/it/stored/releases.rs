@@ -320,7 +320,11 @@ fn an_import_is_served_and_undone() {
             home.path("project/.mcp.json.before-tollgate"),
         )
         .unwrap();
-        assert_has(home.run("import project/.mcp.json --undo"), &["restored: "]);
+        // Nothing records the gateway of these imports, so it is found among those that run.
+        let mut undo = home.command("import project/.mcp.json --undo");
+        let undone = undo.env("XDG_RUNTIME_DIR", gate.dir.path()).output();
+        let said = support::told(&undone.unwrap());
+        assert_has(said, &["restored: ", "notes: revoked"]);
         assert_eq!(home.text("project/.mcp.json"), home.text(backup));
         let restored = home.path("project/.mcp.json").metadata().unwrap();
         assert_eq!(restored.permissions().mode() & 0o777, 0o640);

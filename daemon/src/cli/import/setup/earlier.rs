@@ -196,8 +196,8 @@ impl Setup {
         let is_stored = ids.any(|id| stored.has_id(id)) || self.moved_id(label, token).is_some();
         if is_stored && stored.holder_of(token).is_none() {
             self.remarks.push(format!(
-                "warning: the gateway no longer accepts the token of `{entry}`: put the token of `tollgate grant \
-                 rotate` into its entry, or run this with --undo and then again with --policy"
+                "warning: the gateway no longer accepts the token of `{entry}`: give its entry the grant's present token, \
+                 or run this with --undo and then again with --policy"
             ));
         }
     }
