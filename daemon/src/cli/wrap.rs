@@ -21,7 +21,7 @@ use clap::builder::NonEmptyStringValueParser;
 use proto::{
     doc::{Problem, Severity},
     limit::HashKey,
-    policy::{self, Baseline, Policy, compile::Site, report::problems_text},
+    policy::{self, Baseline, Policy, compile::Site, ir, report::problems_text},
 };
 use std::{
     env,
@@ -156,7 +156,9 @@ pub(super) struct PolicyInUse {
     pub state: PathBuf,
     /// What records call the server.
     pub server: String,
-    /// The client and the project that they name.
+    /// What approvals call it, if that is more.
+    pub name_in_approvals: Option<String>,
+    /// The client and the project that records name.
     pub origin: Option<(String, String)>,
     pub later_policies: Option<PolicySource>,
 }
@@ -325,15 +327,20 @@ fn trail(recording: Recording, used: &PolicyInUse) -> anyhow::Result<Option<Dire
     }
 }
 
-/// Reads a policy's text, which is that of the `file`, and tells its warnings.
 pub(super) fn compile(text: &str, file: &str, baseline: &Baseline) -> anyhow::Result<Policy> {
-    let unusable = |problems: Vec<Problem>| {
-        anyhow!(
-            "the policy cannot be used\n{}",
-            problems_text(&problems, file).trim_end()
-        )
-    };
-    let loaded = policy::load(text).map_err(unusable)?;
+    compile_loaded(&load(text, file)?, file, baseline)
+}
+
+fn unusable(problems: &[Problem], file: &str) -> anyhow::Error {
+    anyhow!(
+        "the policy cannot be used\n{}",
+        problems_text(problems, file).trim_end()
+    )
+}
+
+/// Reads a policy's text, which is that of the `file`, and tells its warnings.
+pub(super) fn load(text: &str, file: &str) -> anyhow::Result<ir::Policy> {
+    let loaded = policy::load(text).map_err(|problems| unusable(&problems, file))?;
     let warnings = loaded
         .remarks
         .iter()
@@ -341,8 +348,17 @@ pub(super) fn compile(text: &str, file: &str, baseline: &Baseline) -> anyhow::Re
     for line in problems_text(&warnings.cloned().collect::<Vec<_>>(), file).lines() {
         remark!("tollgate: {line}");
     }
-    let folded = baseline.over(&loaded.policy, wrap::NAME);
-    let mut policy = policy::compile(&folded, site(file)?).map_err(unusable)?;
+    Ok(loaded.policy)
+}
+
+pub(super) fn compile_loaded(
+    loaded: &ir::Policy,
+    file: &str,
+    baseline: &Baseline,
+) -> anyhow::Result<Policy> {
+    let folded = baseline.over(loaded, wrap::NAME);
+    let mut policy =
+        policy::compile(&folded, site(file)?).map_err(|problems| unusable(&problems, file))?;
     fit_to_wrap(&mut policy)?;
     if policy.approvers().next().is_some() {
         remark!(
@@ -386,6 +402,7 @@ fn named_policy(args: &WrapArgs, path: &Path) -> anyhow::Result<PolicyInUse> {
             .unwrap_or_default()
             .to_string_lossy()
             .into_owned(),
+        name_in_approvals: None,
         origin: None,
         later_policies: None,
     })
@@ -396,7 +413,7 @@ fn setup(args: &WrapArgs) -> anyhow::Result<Setup> {
     let address = format!("{:?}", (&args.upstream, &args.command));
     let mut used = match &args.policy {
         Some(path) => named_policy(args, path)?,
-        None => ProtectedServer::find(&args.entry)?.start(fingerprint(&address))?,
+        None => ProtectedServer::start(&args.entry, &fingerprint(&address))?,
     };
     let (server_identity, mut server_label) = server_identity(args);
     if let Some((client, project)) = &used.origin {
@@ -414,6 +431,9 @@ fn setup(args: &WrapArgs) -> anyhow::Result<Setup> {
         shared_directory: default_states(),
         later_policies: used.later_policies.take(),
     };
+    if let Some(name) = &used.name_in_approvals {
+        server_label = server_label.replacen(&used.server, name, 1);
+    }
     Ok(Setup {
         rules: Some(rules),
         trail: trail(args.audit, &used)?,

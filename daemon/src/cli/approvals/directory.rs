@@ -104,6 +104,12 @@ pub(in crate::cli) fn get(directory: &Path, id: ApprovalId) -> anyhow::Result<Ap
     })
 }
 
+/// How the `wrap` that has asked for an approval describes its server.
+pub(in crate::cli) fn label(directory: &Path, id: ApprovalId) -> anyhow::Result<String> {
+    let found = with_store(directory, async |store| store.get(id).await.context(id))?;
+    Ok(Approval::new(&found, true).label.unwrap_or_default())
+}
+
 fn with_store<T>(
     state: &Path,
     work: impl AsyncFnOnce(ApprovalStore) -> anyhow::Result<T>,

@@ -2,17 +2,22 @@
 //! (docs/src/protect.md).
 //!
 //! `discovery` finds the files, `entry` rewrites one entry, and `plan` or `undo` collects all
-//! changes, which are written together or not at all. When a client starts such an entry, `server`
-//! finds its folders, and `rules` reads the baseline, its policy and its exceptions. `admin` shows
-//! all of them to the dashboard.
+//! changes, which are written together or not at all. When a client starts such an entry, `located`
+//! finds it in its file, `registry` says whose rules apply, and `rules` reads the baseline, the
+//! policies and the exceptions. `admin` shows all of them to the dashboard.
 
 mod admin;
+mod combine;
 mod discovery;
 mod entry;
 mod exceptions;
+mod first_format;
 mod guarded;
+mod located;
 mod plan;
+mod registry;
 mod remote;
+mod repository;
 mod rules;
 mod server;
 mod undo;
@@ -56,7 +61,7 @@ pub struct ProtectArgs {
     /// Also protect this server at a URL, although it may need a sign-in. May be repeated
     #[arg(long, value_name = "SERVER")]
     include: Vec<String>,
-    /// Let one tool of a protected server pass without asking, until its command or URL changes
+    /// Let one tool of a protected server pass without asking, until its command, URL or variables change
     #[arg(long, value_name = "SERVER/TOOL", conflicts_with_all = ["posture", "include", "undo", "yes", "dry_run", "json"])]
     allow: Option<String>,
     /// Take Tollgate out of these files again
@@ -85,6 +90,12 @@ struct ServerRow {
     why: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     policy: Option<PathBuf>,
+    /// Further policies that apply to it.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    other_policies: Vec<PathBuf>,
+    /// The tools that ask again, because the entry or its clone has changed.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    lapsed_exceptions: Vec<String>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]
@@ -107,6 +118,8 @@ impl ServerRow {
             state,
             why: None,
             policy: None,
+            other_policies: Vec::new(),
+            lapsed_exceptions: Vec::new(),
         }
     }
 }
@@ -117,6 +130,7 @@ struct Plan {
     /// The clients' files that change, each with the text that it must still have.
     changed: Vec<(PathBuf, String)>,
     changes: Changes,
+    registry: Option<registry::Registry>,
     remarks: Vec<String>,
     /// What the baseline will do, as a sentence.
     effect: String,
@@ -245,7 +259,10 @@ impl Plan {
                 path.display()
             );
         }
-        self.changes.commit(|| Ok(()))
+        match self.registry {
+            Some(registry) => registry.commit_with(self.changes),
+            None => self.changes.commit(|| Ok(())),
+        }
     }
 }
 

@@ -7,7 +7,7 @@ use support::{
     piped::Piped,
     setups::{
         import::assert_says,
-        protect::{Laptop, SHOP},
+        protect::{Laptop, SHOP, demo_entry},
         rules::code,
     },
 };
@@ -117,20 +117,20 @@ fn a_policy_is_reviewed_and_saved_to_its_file_unless_that_has_changed() {
 }
 
 #[test]
-fn entries_with_one_name_are_kept_apart() {
+fn servers_of_two_projects_with_one_name_are_kept_apart() {
     let laptop = Laptop::protected();
-    laptop.write("home/copy/.mcp.json", &laptop.read(SHOP));
-    for folder in ["home/shop", "home/copy"] {
+    let file = json!({ "mcpServers": { "demo": demo_entry() } });
+    laptop.write("home/blog/.mcp.json", &file.to_string());
+    laptop.run_in("home/blog", "protect --yes").unwrap();
+    for folder in ["home/shop", "home/blog"] {
         let mut wrap = laptop.start(folder).initialized();
         wrap.call("echo", &json!({ "message": "hello" }));
         wrap.finish();
     }
-    let policy = laptop.policy("home/copy");
-    let title = policy.rsplit('/').next().unwrap().trim_end_matches(".yaml");
     let dashboard = laptop.dashboard();
-    let page = dashboard.tab.page(&format!("activity?server={title}"));
+    let page = dashboard.tab.page("activity?server=demo%40blog");
     assert!(
-        page.contains("home/copy") && !page.contains("home/shop"),
+        page.contains("home/blog") && !page.contains("home/shop"),
         "{page}"
     );
     laptop.protect("--undo --yes").unwrap();

@@ -3,4 +3,5 @@
 mod dashboard;
 mod files;
 mod remote;
+mod repositories;
 mod running;

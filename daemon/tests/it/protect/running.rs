@@ -111,7 +111,7 @@ fn rules_that_cannot_be_read_or_have_vanished_open_nothing() {
 }
 
 #[test]
-fn a_project_keeps_its_policy_when_it_moves_and_a_copy_begins_with_one_of_its_own() {
+fn a_project_without_commits_keeps_its_policy_when_it_is_moved_or_copied() {
     let laptop = Laptop::protected();
     fs::write(laptop.policy("home/shop"), NO_ECHO).unwrap();
     laptop.start("home/shop").finish();
@@ -122,24 +122,19 @@ fn a_project_keeps_its_policy_when_it_moves_and_a_copy_begins_with_one_of_its_ow
     let echoes = |folder: &str| code(&echo(&mut laptop.start(folder).initialized(), "a")).is_none();
     assert!(!echoes("home/copy"));
     assert!(deletion_waits(&mut laptop.start("home/copy").initialized()));
-    fs::write(
-        laptop.policy("home/copy"),
-        "version: \"1\"\ndefault: allow\n",
-    )
-    .unwrap();
+    assert_eq!(laptop.policy("home/copy"), laptop.policy("home/shop"));
 
     fs::rename(laptop.path("home/shop"), laptop.path("home/linked")).unwrap();
     symlink("linked", laptop.path("home/shop")).unwrap();
-    assert!(!deletion_waits(
-        &mut laptop.start("home/linked").initialized()
-    ));
+    assert!(!echoes("home/linked"));
+    assert_says(&laptop.protect("--yes").unwrap(), "has lapsed");
     fs::rename(laptop.path("home/linked"), laptop.path("home/moved")).unwrap();
     for options in ["--undo --yes", "--yes"] {
         laptop
             .run_in("home/moved", &format!("protect {options}"))
             .unwrap();
     }
-    assert_eq!([echoes("home/moved"), echoes("home/copy")], [false, true]);
+    assert_eq!([echoes("home/moved"), echoes("home/copy")], [false, false]);
 }
 
 #[test]
@@ -159,7 +154,7 @@ fn read_only_holds_in_spite_of_an_exception_and_of_a_slip_in_another_file() {
 }
 
 #[test]
-fn a_copied_entry_gets_an_identity_of_its_own_and_a_lost_program_is_replaced() {
+fn a_copied_entry_is_said_to_share_its_policy_and_a_lost_program_is_replaced() {
     let laptop = Laptop::protected();
     let mut file = laptop.json(SHOP);
     let servers = &mut file["mcpServers"];
@@ -168,7 +163,11 @@ fn a_copied_entry_gets_an_identity_of_its_own_and_a_lost_program_is_replaced() {
     let words = servers["demo"]["args"].clone();
     laptop.write(SHOP, &file.to_string());
     let rows = laptop.rows("home/shop", "--yes");
-    assert_ne!(rows[0]["policy"], rows[1]["policy"]);
+    assert_eq!(rows[0]["policy"], rows[1]["policy"]);
+    assert_says(
+        &laptop.protect("--yes").unwrap(),
+        "a-copy has the policy of demo",
+    );
     assert_eq!(
         laptop.json(SHOP)["mcpServers"]["demo"],
         json!({ "command": "tollgate", "args": words })

@@ -1,4 +1,4 @@
-//! The files of `tollgate protect`, in their first version and as e75d3df wrote them.
+//! The files of `tollgate protect`, in each version and as e75d3df wrote them.
 
 use serde_json::json;
 use std::fs;
@@ -70,4 +70,85 @@ fn the_calls_and_the_approval_of_a_protected_entry_are_listed() {
         home.run("approvals list"),
         &["apr_wcgjk6", "Claude Code", "demo/delete_customer"],
     );
+}
+
+/// e75d3df gave each copy of a project files of its own, whose names end in a number.
+#[test]
+fn two_policies_of_one_server_both_apply_and_a_deleted_copy_leaves_no_exception() {
+    let (laptop, _) = laptop_with("protect-e75d3df");
+    let own = |folder: &str| format!("home/.config/tollgate/{folder}/demo-p057c71b7.yaml");
+    let of_copy = |path: &str| path.replace("p057c71b7", "p057c71b7-2");
+    let registration = "home/.local/state/tollgate/wrap/demo-p057c71b7/entry.json";
+    let text = laptop.read(registration);
+    laptop.write(&of_copy(registration), &text);
+    laptop.write(
+        registration,
+        &text.replace("/home/ana", &laptop.path("home")),
+    );
+    let copy = |folder: &str, tool: &str, other: &str| {
+        laptop.write(
+            &of_copy(&own(folder)),
+            &laptop.read(&own(folder)).replace(tool, other),
+        );
+    };
+    copy("policies", "echo", "inpaint");
+    copy("exceptions", "delete_customer", "delete_account");
+
+    let mut wrap = laptop.start("home/shop").initialized();
+    for (tool, expected) in [
+        ("echo", Some("hidden")),
+        ("inpaint", Some("hidden")),
+        ("list_customers", None),
+        ("delete_customer", None),
+        ("delete_account", Some("approval")),
+    ] {
+        assert_eq!(code(&wrap.call(tool, &json!({}))), expected, "{tool}");
+    }
+    copy("policies", "echo", "list_customers");
+    assert_eq!(
+        code(&wrap.call("list_customers", &json!({}))),
+        Some("hidden")
+    );
+    assert_has(
+        laptop.protect("--yes").unwrap(),
+        &["all of these policies apply", "demo-p057c71b7-2.yaml"],
+    );
+    let page = laptop
+        .dashboard()
+        .tab
+        .page("activity?server=demo-p057c71b7");
+    assert_has(page, &["demo@shop", "inpaint"]);
+}
+
+#[test]
+fn an_earlier_exception_outlasts_another_id_and_lapses_with_a_variable() {
+    let (laptop, _) = laptop_with("protect-e75d3df");
+    laptop.start("home/shop").finish();
+    let mut file = laptop.json(SHOP);
+    file["mcpServers"]["demo"]["args"][2] = json!("pcolleague");
+    for (variables, expected) in [(json!({}), None), (json!({ "DB": "x" }), Some("approval"))] {
+        file["mcpServers"]["demo"]["env"] = variables;
+        laptop.write(SHOP, &file.to_string());
+        let mut wrap = laptop.start("home/shop").initialized();
+        assert_eq!(code(&wrap.call("echo", &json!({}))), Some("hidden"));
+        assert_eq!(code(&wrap.call("delete_customer", &json!({}))), expected);
+        let said = laptop.protect("--yes").unwrap();
+        assert_eq!(said.contains("has lapsed"), expected.is_some(), "{said}");
+    }
+}
+
+#[test]
+fn the_list_of_servers_and_an_exception_with_a_target_apply() {
+    let fixture = Home::of("protect-2");
+    let laptop = Laptop::with(SHOP, &fixture.text("shop/.mcp.json"));
+    for folder in [".config", ".local", ".cursor"] {
+        fs::rename(fixture.path(folder), laptop.path(&format!("home/{folder}"))).unwrap();
+    }
+    let mut of_project = laptop.start("home/shop").initialized();
+    assert_eq!(code(&of_project.call("echo", &json!({}))), Some("hidden"));
+    let entry = &laptop.json("home/.cursor/mcp.json")["mcpServers"]["demo"];
+    let mut of_user = laptop.start_entry("home/shop", entry).initialized();
+    for tool in ["echo", "delete_customer"] {
+        assert_eq!(code(&of_user.call(tool, &json!({}))), None, "{tool}");
+    }
 }

@@ -11,7 +11,7 @@ mod trail;
 use super::server::ProtectedServer;
 use crate::{
     admin::{AdminError, LocalAdmin},
-    cli::wrap::all_states,
+    cli::{import::names, wrap::all_states},
 };
 use http::StatusCode;
 use proto::admin::{
@@ -47,7 +47,7 @@ struct Wraps {
 }
 
 struct Entry {
-    /// Its name, or its label if another entry has the same name.
+    /// Its name, with that of its project if another server has the same.
     title: String,
     server: ProtectedServer,
 }
@@ -72,23 +72,22 @@ impl Wraps {
         let mut directories = Vec::from_iter(found.flatten().map(|entry| entry.path()));
         directories.retain(|path| path.is_dir());
         directories.sort();
-        let servers = directories.iter();
-        let servers =
-            Vec::from_iter(servers.filter_map(|path| ProtectedServer::in_directory(path)));
-        let names = Vec::from_iter(servers.iter().map(|server| server.name.clone()));
-        let entry = |server: ProtectedServer| {
-            let is_alone = names.iter().filter(|name| **name == server.name).count() == 1;
-            let title = if is_alone {
-                &server.name
+        let servers = ProtectedServer::all();
+        let mut entries = Vec::<Entry>::new();
+        for server in &servers {
+            let title = if servers.iter().filter(|own| own.name == server.name).count() == 1 {
+                server.name.clone()
+            } else if server.first_target.is_none() {
+                server.label.clone()
             } else {
-                &server.label
+                names::unused(&server.qualified_name(), |title| {
+                    servers.iter().any(|own| own.label == title)
+                        || entries.iter().any(|own| own.title == title)
+                })
             };
-            Entry {
-                title: title.clone(),
-                server,
-            }
-        };
-        let mut entries = Vec::from_iter(servers.into_iter().map(entry));
+            let server = server.clone();
+            entries.push(Entry { title, server });
+        }
         entries.sort_by(|one, other| one.title.cmp(&other.title));
         Self {
             directories,
@@ -97,7 +96,9 @@ impl Wraps {
     }
 
     fn entry(&self, title: &str) -> anyhow::Result<&Entry> {
-        let found = self.entries.iter().find(|entry| entry.title == title);
+        let all = || self.entries.iter();
+        let found = all().find(|entry| entry.title == title);
+        let found = found.or_else(|| all().find(|entry| entry.server.label == title));
         found.ok_or_else(|| {
             let why = format!("`tollgate protect` has wrapped no server `{title}`");
             refusal((StatusCode::NOT_FOUND, why))

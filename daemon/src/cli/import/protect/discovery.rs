@@ -51,6 +51,8 @@ pub(super) fn files(named: &[PathBuf]) -> anyhow::Result<(Vec<Document>, Vec<Ser
                     "it cannot be read, so correct it and run this again: {why:#}"
                 )),
                 policy: None,
+                other_policies: Vec::new(),
+                lapsed_exceptions: Vec::new(),
             }),
         }
     }

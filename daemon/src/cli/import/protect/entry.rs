@@ -16,7 +16,7 @@ use crate::{
     hash::fingerprint,
     sys::HOME_VARIABLE,
 };
-use anyhow::{Context as _, bail, ensure};
+use anyhow::{bail, ensure};
 use clap::ValueEnum as _;
 use serde_json::{Value, json};
 
@@ -109,18 +109,9 @@ pub(super) fn protected(
     Ok(with_words(new, &words))
 }
 
-/// A protected entry with another program, or another identity.
-pub(super) fn renewed(
-    entry: &Value,
-    program: &str,
-    identity: &ProtectedArgs,
-) -> anyhow::Result<Value> {
+/// A protected entry with another path of Tollgate.
+pub(super) fn with_program(entry: &Value, program: &str) -> anyhow::Result<Value> {
     let mut words = CommandLine::words(entry)?;
-    let own = identity.words();
-    let head = words.get_mut(2..2 + own.len());
-    let head = head.filter(|head| head.iter().step_by(2).eq(own.iter().step_by(2)));
-    head.context("its options of `wrap` were edited: run --undo and this again")?
-        .clone_from_slice(&own);
     program.clone_into(&mut words[0]);
     Ok(with_words(entry.clone(), &words))
 }

@@ -1,6 +1,13 @@
 //! The tools of a protected server that need not ask.
 
-use super::{confirm, entry, server::ProtectedServer, shown};
+use super::{
+    confirm,
+    located::LocatedEntry,
+    registry::{Membership, Registry},
+    repository::Project,
+    server::{ProtectedServer, StartedSetup, Target},
+    shown,
+};
 use crate::{
     cli::import::{
         changes::{Access, Changes},
@@ -12,12 +19,16 @@ use crate::{
 use anyhow::{Context as _, bail, ensure};
 use proto::doc;
 use serde::{Deserialize, Serialize};
-use std::process::ExitCode;
+use std::{
+    collections::BTreeSet,
+    path::{Path, PathBuf},
+    process::ExitCode,
+};
 
-const VERSION: u32 = 1;
+const VERSION: u32 = 2;
 const HEADING: &str = "\
-# These tools pass the baseline's posture, each until the server's command or URL changes.
-# Remove an item to be asked again.
+# These tools pass the baseline's posture, each in one clone and its worktrees, until the entry's
+# command, URL or variables change. Remove an item to be asked again.
 ";
 
 #[derive(Serialize, Deserialize)]
@@ -31,8 +42,16 @@ struct ExceptionFile {
 #[serde(deny_unknown_fields)]
 pub(super) struct StoredException {
     tool: String,
-    /// The fingerprint of the command or the URL for which it was given.
-    command: String,
+    /// This and `project` say where it was given. Only `target` says where it holds.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    client: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    project: Option<PathBuf>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    target: Option<Target>,
+    /// Version 1 has only this: the fingerprint of the command or the URL.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    command: Option<String>,
 }
 
 fn parse(text: Option<&str>) -> anyhow::Result<Vec<StoredException>> {
@@ -43,19 +62,55 @@ fn parse(text: Option<&str>) -> anyhow::Result<Vec<StoredException>> {
         .and_then(|root| doc::from_node(&root))
         .map_err(unreadable)?;
     ensure!(
-        file.version == VERSION,
+        (1..=VERSION).contains(&file.version),
         "a newer Tollgate wrote it, in format {}",
         file.version
     );
     Ok(file.exceptions.unwrap_or_default())
 }
 
-/// The tools that are excepted for this command.
-pub(super) fn in_force(text: Option<&str>, command: Option<&str>) -> anyhow::Result<Vec<String>> {
-    let own = parse(text)?
-        .into_iter()
-        .filter(|own| Some(&*own.command) == command);
-    Ok(own.map(|own| own.tool).collect())
+/// The tools that the text of a server's file excepts for this target.
+pub(super) fn in_force(
+    server: &ProtectedServer,
+    text: &str,
+    target: Option<&Target>,
+) -> anyhow::Result<Vec<String>> {
+    let mut all = parse(Some(text)).with_context(|| server.exceptions().display().to_string())?;
+    all.retain(|own| target.is_some_and(|now| own.holds(server, &now.entry, Some(&now.values))));
+    Ok(all.into_iter().map(|own| own.tool).collect())
+}
+
+/// The tools that were excepted for an entry, and no longer are.
+pub(super) fn lapsed(registry: &Registry, entry: &LocatedEntry, found: &Membership) -> Vec<String> {
+    let values = last_setup(registry, found).map(|(_, setup)| &setup.target.values);
+    let mut given = BTreeSet::new();
+    let mut holding = BTreeSet::new();
+    for server in found.own.iter().map(|&at| &registry.servers[at]) {
+        let stored = read(&server.exceptions()).and_then(|text| parse(text.as_deref()));
+        for own in stored.unwrap_or_default() {
+            if own.holds(server, &found.entry_hash, values) {
+                holding.insert(own.tool);
+            } else if own.was_given_for(server, entry) {
+                given.insert(own.tool);
+            }
+        }
+    }
+    given.difference(&holding).cloned().collect()
+}
+
+/// How an entry, as it is written now, was last started.
+fn last_setup<'r>(
+    registry: &'r Registry,
+    found: &Membership,
+) -> Option<(&'r ProtectedServer, &'r StartedSetup)> {
+    found.own.iter().find_map(|&at| {
+        let server = &registry.servers[at];
+        let mut setups = server.setups.iter();
+        Some((
+            server,
+            setups.rfind(|own| own.target.entry == found.entry_hash)?,
+        ))
+    })
 }
 
 /// Runs `tollgate protect --allow`.
@@ -67,10 +122,10 @@ pub(super) fn allow(named: &str, files: &[Document]) -> anyhow::Result<ExitCode>
         .iter()
         .flat_map(|file| file.entries.iter().map(move |entry| (file, entry)));
     let meant = entries.filter(|(_, entry)| entry.name == name || entry.title() == name);
-    let found = Vec::from_iter(
-        meant.filter_map(|(file, entry)| Some((file, entry::identity_in(&entry.value)?))),
-    );
-    let (file, identity) = match &found[..] {
+    let found = Vec::from_iter(meant.filter_map(|(file, entry)| {
+        Some((file, LocatedEntry::new(file, entry, &entry.value).ok()?))
+    }));
+    let (file, entry) = match &found[..] {
         [only] => only,
         [] => bail!("no protected server is called `{name}` here: `tollgate protect` lists them"),
         several => {
@@ -81,8 +136,12 @@ pub(super) fn allow(named: &str, files: &[Document]) -> anyhow::Result<ExitCode>
             )
         }
     };
-    let server = ProtectedServer::of(identity, Some(&file.path))?;
-    let new = StoredException::new(&server, tool)?;
+    let mut registry = Registry::load()?;
+    let membership = registry.enter(entry);
+    let (server, setup) = last_setup(&registry, &membership).with_context(|| {
+        format!("`{name}` has not run under protection yet as its entry is now: start its client in its project first")
+    })?;
+    let new = StoredException::new(setup, tool)?;
     let question = format!(
         "Let {tool} of {name} ({}) always run without asking you?",
         shown(&file.path)
@@ -91,7 +150,7 @@ pub(super) fn allow(named: &str, files: &[Document]) -> anyhow::Result<ExitCode>
         &question,
         "a person gives an exception, so run this in a terminal",
     )?;
-    add(&server, new)?;
+    add(server, new)?;
     report!(
         "The baseline no longer asks about {tool}. {} has the exception. Rules in the server's own policy still apply.",
         shown(&server.exceptions())
@@ -100,21 +159,50 @@ pub(super) fn allow(named: &str, files: &[Document]) -> anyhow::Result<ExitCode>
 }
 
 impl StoredException {
-    pub(super) fn new(server: &ProtectedServer, tool: &str) -> anyhow::Result<Self> {
+    pub(super) fn new(setup: &StartedSetup, tool: &str) -> anyhow::Result<Self> {
         ensure!(
             !tool.is_empty() && !tool.contains(['*', ',', ' ']),
             "an exception names one tool, without `*`, a comma or a space"
         );
-        let command = server.registration.command.clone().with_context(|| {
-            format!(
-                "`{}` has not run under protection yet: start its client first",
-                server.name
-            )
-        })?;
         Ok(Self {
             tool: tool.to_owned(),
-            command,
+            client: Some(setup.client.clone()),
+            project: setup.project.clone(),
+            target: Some(setup.target.clone()),
+            command: None,
         })
+    }
+
+    /// Takes the two hashes of a target. `values` is not known before an entry's first start.
+    fn holds(&self, server: &ProtectedServer, entry: &str, values: Option<&String>) -> bool {
+        match (&self.target, &server.first_target) {
+            (Some(own), _) => own.entry == entry && values.is_none_or(|now| *now == own.values),
+            (None, Some(first)) => {
+                let is_same =
+                    |now| first.values.as_ref() == Some(now) && first.command == self.command;
+                first.entry.as_deref() == Some(entry) && values.is_none_or(is_same)
+            }
+            (None, None) => false,
+        }
+    }
+
+    /// A project that is gone may have moved to where the entry is.
+    fn was_given_for(&self, server: &ProtectedServer, entry: &LocatedEntry) -> bool {
+        let is_here = |project: Option<&Path>| {
+            project.is_none_or(|own| {
+                !own.exists() || Some(&*Project::at(own).folder_in_clone) == entry.folder_in_clone()
+            })
+        };
+        let client = entry.identity.client;
+        if self.target.is_some() {
+            return self.client.as_deref() == Some(client.client().name)
+                && is_here(self.project.as_deref());
+        }
+        let first = server
+            .first_target
+            .as_ref()
+            .and_then(|own| own.location.as_ref());
+        first.is_none_or(|own| own.client == client && is_here(own.project.as_deref()))
     }
 }
 

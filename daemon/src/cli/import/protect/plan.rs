@@ -1,9 +1,12 @@
 //! Decides what `protect` does with each entry. Nothing is written here.
 
 use super::{
-    Plan, ProtectArgs, ServerRow, State, discovery, entry, exceptions, remote,
+    Plan, ProtectArgs, ServerRow, State, discovery, entry, exceptions,
+    located::LocatedEntry,
+    registry::Registry,
+    remote,
     rules::{BASELINE, BaselineFile, POLICY},
-    server::{ProtectedArgs, ProtectedServer},
+    server::ProtectedServer,
     shown, undo,
 };
 use crate::cli::{
@@ -44,10 +47,27 @@ pub(super) fn make(args: &ProtectArgs) -> anyhow::Result<Plan> {
     }
     let mut plan = Plan::default();
     let program = Program::find()?;
+    let mut registry = Registry::load()?;
     for file in &files {
-        plan.add_file(file, args, &program)
+        plan.add_file(file, args, &program, &mut registry)
             .with_context(|| file.path.display().to_string())?;
     }
+    // A server's policy also restricts its namesakes where they are started outside their projects.
+    for server in &mut registry.servers {
+        let path = server.policy();
+        let is_used = |row: &ServerRow| {
+            row.policy
+                .iter()
+                .chain(&row.other_policies)
+                .any(|own| *own == path)
+        };
+        if plan.servers.iter().any(is_used)
+            || server.has_policy && entries().any(|entry| entry.name == server.name)
+        {
+            plan.add_rules(server)?;
+        }
+    }
+    plan.registry = Some(registry);
     plan.servers.extend(unreadable);
     plan.add_baseline(args.posture)?;
     if is_in_cache(&program.path) && !plan.changed.is_empty() {
@@ -111,46 +131,43 @@ impl Plan {
         file: &Document,
         args: &ProtectArgs,
         program: &Program,
+        registry: &mut Registry,
     ) -> anyhow::Result<()> {
         let layers = Layers::around(file);
         let mut replacements = Vec::new();
         for entry in &file.entries {
             let mut row = ServerRow::new(file, entry.title(), State::Protected);
-            let mut identity = entry::identity_in(&entry.value);
-            if let Some(present) = &identity
-                && let Some(new) = mended_identity(file, entry, present)
-            {
-                replacements.push((
-                    entry,
-                    entry::renewed(&entry.value, program.for_entry(file, entry), &new)
-                        .with_context(|| entry.title())?,
-                ));
-                row.state = State::New;
-                identity = Some(new);
-            } else if identity.is_none() {
-                let new = returning_identity(file, entry);
-                match replacement(
-                    file,
-                    entry,
-                    &new,
-                    args,
-                    &layers,
-                    program.for_entry(file, entry),
-                ) {
-                    Ok(value) => {
+            let program = program.for_entry(file, entry);
+            let new = if entry::identity_in(&entry.value).is_none() {
+                replacement(file, entry, args, &layers, program).map(Some)
+            } else if has_lost_program(entry) {
+                entry::with_program(&entry.value, program).map(Some)
+            } else {
+                Ok(None)
+            };
+            match new {
+                Ok(new) => {
+                    let located =
+                        LocatedEntry::new(file, entry, new.as_ref().unwrap_or(&entry.value))?;
+                    let name = &located.identity.name;
+                    if entry::identity(file, entry).name.as_ref() != Some(name) {
+                        self.remarks.push(format!(
+                            "{} has the policy of {name}: for one of its own, change its --name in {}",
+                            entry.title(),
+                            shown(&file.path)
+                        ));
+                    }
+                    self.add_entry(&located, &mut row, registry);
+                    if let Some(value) = new {
                         replacements.push((entry, value));
                         row.state = State::New;
-                        identity = Some(new);
-                    }
-                    Err(why) => {
-                        row.state = State::NotProtected;
-                        row.why = Some(format!("{why:#}"));
                     }
                 }
+                Err(why) => {
+                    row.state = State::NotProtected;
+                    row.why = Some(format!("{why:#}"));
+                }
             }
-            row.policy = identity
-                .map(|identity| self.add_server(file, &identity))
-                .transpose()?;
             self.servers.push(row);
         }
         if replacements.is_empty() {
@@ -178,16 +195,38 @@ impl Plan {
         Ok(())
     }
 
-    /// Registers a server, and gives it a policy unless it has one. Returns the policy's path.
-    fn add_server(&mut self, file: &Document, identity: &ProtectedArgs) -> anyhow::Result<PathBuf> {
-        let mut server = ProtectedServer::of(identity, Some(&file.path))?;
-        let path = server.policy();
-        let exceptions = server.exceptions();
-        if let Err(why) = exceptions::in_force(read(&exceptions)?.as_deref(), None) {
+    /// Registers an entry, and says which rules it has and no longer has.
+    fn add_entry(&mut self, entry: &LocatedEntry, row: &mut ServerRow, registry: &mut Registry) {
+        let found = registry.enter(entry);
+        let name = &entry.identity.name;
+        let all = found.own.iter().chain(&found.possible);
+        let mut policies = Vec::from_iter(all.map(|&at| registry.servers[at].policy()));
+        if policies.len() > 1 {
             self.remarks.push(format!(
-                "warning: {} does not start until {} is corrected: {why:#}",
-                server.name,
-                shown(&exceptions)
+                "all of these policies apply to {name} ({}): {}",
+                row.client,
+                Vec::from_iter(policies.iter().map(|path| shown(path))).join(", ")
+            ));
+        }
+        row.policy = Some(policies.remove(0));
+        row.other_policies = policies;
+        row.lapsed_exceptions = exceptions::lapsed(registry, entry, &found);
+        self.remarks.extend(row.lapsed_exceptions.iter().map(|tool| {
+            format!(
+                "the exception for {name}/{tool} has lapsed, because it was given for another command, URL, variable or clone: \
+                 give it again with --allow, or remove it in ~/.config/tollgate/exceptions"
+            )
+        }));
+    }
+
+    /// Checks the files of a server, and gives it a policy unless it has one.
+    fn add_rules(&mut self, server: &mut ProtectedServer) -> anyhow::Result<()> {
+        let path = server.policy();
+        let exceptions = read(&server.exceptions())?.unwrap_or_default();
+        if let Err(why) = exceptions::in_force(server, &exceptions, None) {
+            self.remarks.push(format!(
+                "warning: {} does not start until its exceptions are corrected: {why:#}",
+                server.name
             ));
         }
         if let Some(text) = read(&path)? {
@@ -201,29 +240,34 @@ impl Plan {
                 ));
             }
         } else {
-            if server.registration.has_policy {
+            if server.has_policy {
                 self.remarks.push(format!(
                     "warning: {} had vanished, and the new one has no rules",
                     shown(&path)
                 ));
                 self.changes_baseline = true;
             }
-            let about = format!("The policy of {} in {}.", server.name, shown(&file.path));
+            let place = server
+                .scope
+                .clones()
+                .next()
+                .map(|clone| format!(" in {}, its worktrees and other clones", shown(clone)));
+            let about = format!(
+                "The policy of {}{}.",
+                server.name,
+                place.unwrap_or_default()
+            );
             let text = format!(
                 "# {}\n# The baseline applies as well, and the running server follows a change at once.\n{POLICY}",
                 about.replace(|c: char| !c.is_ascii_graphic(), " ")
             );
             self.changes
                 .folder(path.parent().unwrap_or(&path).to_owned(), 0o700);
-            let text = server.inherited_policy()?.unwrap_or(text);
-            self.changes.file(path.clone(), text, Access::Private);
+            self.changes.file(path, text, Access::Private);
         }
-        server.registration.has_policy = true;
-        if let Some((registration, content)) = server.unsaved_registration() {
-            self.changes.folder(server.state(), 0o700);
-            self.changes.file(registration, content, Access::Private);
-        }
-        Ok(path)
+        server.has_policy = true;
+        self.changes.folder(server.state(), 0o700);
+        Ok(())
     }
 
     fn add_baseline(&mut self, posture: Option<Posture>) -> anyhow::Result<()> {
@@ -259,55 +303,16 @@ impl Plan {
     }
 }
 
-/// The identity with which a protected entry must be written again, if it must: it is a copy of
-/// another in its file, or Tollgate is no longer where it says.
-fn mended_identity(
-    file: &Document,
-    entry: &Entry,
-    present: &ProtectedArgs,
-) -> Option<ProtectedArgs> {
-    let own = entry::identity(file, entry);
-    let has_id = |other: &&Entry| {
-        entry::identity_in(&other.value).is_some_and(|other| other.protected == present.protected)
-    };
-    let sharing = file.entries.iter().filter(has_id);
-    let original = sharing.min_by_key(|other| entry::identity(file, other).name != present.name)?;
-    if original.keys != entry.keys {
-        return Some(own);
-    }
-    let program = Path::new(app::command(&entry.value).0.as_str()?);
-    (program.is_absolute() && !program.exists()).then(|| present.clone())
-}
-
-/// An entry that was protected before gets its rules back, even if its project has moved since.
-fn returning_identity(file: &Document, entry: &Entry) -> ProtectedArgs {
-    let mut identity = entry::identity(file, entry);
-    let path = dunce::canonicalize(&file.path).ok();
-    let mut earlier = ProtectedServer::all();
-    earlier.retain(|server| {
-        server.registration.file == path && Some(&server.name) == identity.name.as_ref()
-    });
-    let is_only_one = file
-        .entries
-        .iter()
-        .filter(|other| other.name == entry.name)
-        .count()
-        == 1;
-    if let [server] = &earlier[..]
-        && let Some(id) = server
-            .id()
-            .filter(|id| is_only_one && !file.text.contains(id))
-    {
-        identity.protected = Some(id.to_owned());
-    }
-    identity
+/// Whether Tollgate is no longer where a protected entry says.
+fn has_lost_program(entry: &Entry) -> bool {
+    let program = app::command(&entry.value).0.as_str().map(Path::new);
+    program.is_some_and(|path| path.is_absolute() && !path.exists())
 }
 
 /// An error says why the entry stays, and what to do.
 fn replacement(
     file: &Document,
     entry: &Entry,
-    identity: &ProtectedArgs,
     args: &ProtectArgs,
     layers: &Layers,
     program: &str,
@@ -323,7 +328,8 @@ fn replacement(
     if let Some(why) = layers.conflict(entry, !entry.value["command"].is_null()) {
         bail!(why.replace("import again", "run this again"));
     }
-    let new = entry::protected(file.origin.app, &entry.value, identity, program)?;
+    let identity = entry::identity(file, entry);
+    let new = entry::protected(file.origin.app, &entry.value, &identity, program)?;
     match remote::doubt(&entry.value, &entry.name) {
         Some(why) if !args.include.contains(&entry.name) => bail!(why),
         _ => Ok(new),

@@ -1,20 +1,20 @@
-//! The rules of a protected server: the user's baseline, its own policy and its exceptions.
+//! The rules of a protected server: the user's baseline, the policies that apply, and its exceptions.
 
 use super::{
-    exceptions, guarded,
-    server::{CONFIG_FOLDER, ProtectedServer, STATE_FOLDER, home},
+    combine, exceptions, guarded,
+    located::Candidates,
+    registry::{Applicable, Registry},
+    server::{CONFIG_FOLDER, ProtectedArgs, ProtectedServer, STATE_FOLDER, home},
+    shown,
 };
 use crate::{
     cli::{
-        import::{
-            changes::{Access, Changes},
-            read,
-        },
+        import::read,
         wrap::{self, PolicyInUse},
     },
     state_file,
 };
-use anyhow::{Context as _, anyhow, ensure};
+use anyhow::{anyhow, ensure};
 use proto::{
     doc,
     policy::{Baseline, Exception, Policy, Posture, dialect::load_baseline, report::problems_text},
@@ -97,49 +97,73 @@ impl BaselineFile {
 }
 
 /// The texts from which a policy is made.
-#[derive(Clone, PartialEq)]
+#[derive(Clone)]
 struct RuleTexts {
     baseline: String,
-    policy: String,
-    exceptions: String,
+    /// These two have one text for each server that applies.
+    policies: Vec<String>,
+    exceptions: Vec<String>,
 }
 
 impl RuleTexts {
-    fn each(&mut self) -> [&mut String; 3] {
-        [&mut self.baseline, &mut self.policy, &mut self.exceptions]
+    fn each(&mut self) -> Vec<&mut String> {
+        let of_servers = self.policies.iter_mut().chain(&mut self.exceptions);
+        [&mut self.baseline].into_iter().chain(of_servers).collect()
     }
 }
 
 impl ProtectedServer {
     /// `command` is the fingerprint of the server's command or URL.
-    pub(in crate::cli) fn start(mut self, command: String) -> anyhow::Result<PolicyInUse> {
-        self.registration.command = Some(command);
+    pub(in crate::cli) fn start(
+        args: &ProtectedArgs,
+        command: &str,
+    ) -> anyhow::Result<PolicyInUse> {
+        let identity = args.clone().checked()?;
+        let registry = Registry::load()?;
+        let named = registry
+            .servers
+            .iter()
+            .filter(|own| own.name == identity.name);
+        let known = Vec::from_iter(named.flat_map(|own| &own.locations));
+        let candidates = Candidates::find(&identity, &known);
+        let mut rules = registry.update(|registry| registry.start(&identity, &candidates, command));
+        if rules.target.is_none() {
+            remark!(
+                "tollgate: warning: it is not certain which entry has started this server, so no exception holds"
+            );
+        }
+        if rules.servers.len() > 1 {
+            remark!(
+                "tollgate: all of these policies apply: {}",
+                rules.policy_paths()
+            );
+        }
         let baseline = BaselineFile::new()?;
-        self.inherit_policy()?;
         let mut good = RuleTexts {
-            baseline: BASELINE.to_owned(),
-            policy: POLICY.to_owned(),
-            exceptions: String::new(),
+            baseline: String::new(),
+            policies: vec![String::new(); rules.servers.len()],
+            exceptions: vec![String::new(); rules.servers.len()],
         };
-        for (text, read) in good.each().into_iter().zip(self.read(&baseline)) {
+        let mut seen = rules.read(&baseline);
+        for (text, read) in good.each().into_iter().zip(seen.clone()) {
             *text = read.map_err(|why| anyhow!(why))?;
         }
-        let policy = self.compile(&baseline, &good)?;
-        if let Err(error) = self.save_registration() {
-            remark!("tollgate: warning: {}: {error}", self.state().display());
-        }
-        let project = self.project.clone().or_else(|| env::current_dir().ok());
+        let policy = rules.compile(&baseline, &good)?;
+        let near = candidates.entries.first().filter(|_| candidates.are_near);
+        let project = near.and_then(|entry| entry.location.project.clone());
+        let project = project.or_else(|| env::current_dir().ok());
         let origin = (
-            self.client.client().name.to_owned(),
+            identity.client.client().name.to_owned(),
             project.unwrap_or_default().display().to_string(),
         );
-        let state = self.state();
-        let server = self.name.clone();
-        let mut seen = good.each().map(|text| Ok(text.clone()));
+        let own = &rules.servers[0];
+        let state = own.state();
+        let setup = own.setups.last().filter(|_| rules.target.is_some());
+        let name_in_approvals = setup.map(|setup| own.name_with(setup));
         // Each file has its own last good text, so a slip in one keeps no other from acting.
         let later_policies = move || {
             let mut newest = None;
-            for (at, read) in self.read(&baseline).into_iter().enumerate() {
+            for (at, read) in rules.read(&baseline).into_iter().enumerate() {
                 if read == seen[at] {
                     continue;
                 }
@@ -147,7 +171,7 @@ impl ProtectedServer {
                 let mut texts = good.clone();
                 let compiled = read.map_err(|why| anyhow!(why)).and_then(|text| {
                     *texts.each()[at] = text;
-                    self.compile(&baseline, &texts)
+                    rules.compile(&baseline, &texts)
                 });
                 match compiled {
                     Ok(policy) => {
@@ -167,74 +191,113 @@ impl ProtectedServer {
         Ok(PolicyInUse {
             policy,
             state,
-            server,
+            server: identity.name,
+            name_in_approvals,
             origin: Some(origin),
             later_policies: Some(Box::new(later_policies)),
         })
     }
 
-    /// A worktree or another copy of a project must not shed the restrictions of its original.
-    fn inherit_policy(&mut self) -> anyhow::Result<()> {
-        let path = self.policy();
-        if let Some(text) = self.inherited_policy()? {
-            let mut changes = Changes::default();
-            changes.file(path, text, Access::Private);
-            changes.commit(|| Ok(()))?;
-        }
-        Ok(())
+    /// The rules that it would get if it were started as it last was.
+    pub(super) fn present_rules(&self) -> anyhow::Result<Applicable> {
+        let mut registry = Registry::load()?;
+        let last = self.setups.last().map(|setup| &setup.target);
+        let entries = self
+            .locations
+            .iter()
+            .flat_map(|own| own.entries(&self.name));
+        let all = Vec::from_iter(entries.map(|entry| registry.enter(&entry)));
+        let started = all
+            .iter()
+            .find(|own| last.is_some_and(|last| last.entry == own.entry_hash));
+        let found = started.or(all.first()).into_iter();
+        let others = found
+            .flat_map(|found| found.own.iter().chain(&found.possible))
+            .map(|&at| &registry.servers[at])
+            .filter(|other| other.label != self.label);
+        Ok(Applicable {
+            servers: [self].into_iter().chain(others).cloned().collect(),
+            target: started.and(last).cloned(),
+        })
     }
 
-    /// The policy with which it begins, if it is a copy of another entry and has none.
-    pub(super) fn inherited_policy(&self) -> anyhow::Result<Option<String>> {
-        match &self.original_policy {
-            Some(original) if !self.policy().exists() => present_or_new(original, true),
-            Some(_) | None => Ok(None),
-        }
+    pub(super) fn present_baseline(&self) -> anyhow::Result<Baseline> {
+        self.present_rules()?.present_baseline()
     }
+}
 
+impl Applicable {
     /// In the order of [`RuleTexts::each`].
-    fn read(&mut self, baseline: &BaselineFile) -> [Result<String, String>; 3] {
+    fn read(&mut self, baseline: &BaselineFile) -> Vec<Result<String, String>> {
         if !baseline.marker.exists() && baseline.path.exists() {
             let _ = baseline.marker.parent().map(state_file::make_private);
             let _ = fs::write(&baseline.marker, "");
         }
-        let policy = present_or_new(&self.policy(), self.registration.has_policy);
-        if matches!(policy, Ok(Some(_)))
-            && !std::mem::replace(&mut self.registration.has_policy, true)
-        {
-            let _ = self.save_registration();
-        }
-        let texts = [
-            baseline.text(),
-            policy.map(|text| text.unwrap_or_else(|| POLICY.to_owned())),
-            read(&self.exceptions()).map(Option::unwrap_or_default),
-        ];
-        texts.map(|text| text.map_err(|error| format!("{error:#}")))
+        let mut texts = vec![baseline.text()];
+        texts.extend(self.servers.iter_mut().map(read_policy));
+        texts.extend(self.read_exceptions());
+        let texts = texts.into_iter();
+        Vec::from_iter(texts.map(|text| text.map_err(|error| format!("{error:#}"))))
     }
 
-    /// The baseline as it applies to this server now.
+    fn read_exceptions(&self) -> impl Iterator<Item = anyhow::Result<String>> {
+        let servers = self.servers.iter();
+        servers.map(|server| read(&server.exceptions()).map(Option::unwrap_or_default))
+    }
+
+    fn policy_paths(&self) -> String {
+        Vec::from_iter(self.servers.iter().map(|own| shown(&own.policy()))).join(", ")
+    }
+
     pub(super) fn present_baseline(&self) -> anyhow::Result<Baseline> {
         let file = BaselineFile::new()?;
         let texts = RuleTexts {
             baseline: file.text()?,
-            policy: String::new(),
-            exceptions: read(&self.exceptions())?.unwrap_or_default(),
+            policies: Vec::new(),
+            exceptions: self.read_exceptions().collect::<anyhow::Result<_>>()?,
         };
         self.baseline(&file, &texts)
     }
 
     fn compile(&self, file: &BaselineFile, texts: &RuleTexts) -> anyhow::Result<Policy> {
-        let path = self.policy().display().to_string();
-        wrap::compile(&texts.policy, &path, &self.baseline(file, texts)?)
+        let baseline = self.baseline(file, texts)?;
+        let path = |server: &ProtectedServer| server.policy().display().to_string();
+        let mut others = Vec::new();
+        for (server, text) in self.servers.iter().zip(&texts.policies) {
+            others.push(wrap::load(text, &path(server))?);
+        }
+        let own = others.remove(0);
+        let name = path(&self.servers[0]);
+        let together = |others: &[_]| {
+            let whole = combine::strictest(&own, others, baseline.posture);
+            wrap::compile_loaded(&whole, &name, &baseline)
+        };
+        let error = match together(&others) {
+            Err(error) if !others.is_empty() => error,
+            outcome => return outcome,
+        };
+        // Two policies may `set` one argument differently. An entry that is known keeps its own.
+        others.iter_mut().for_each(combine::remove_fixed_arguments);
+        let with_own_values = together(&others)?;
+        let why = format!(
+            "The `set` of these policies cannot be combined: {}",
+            self.policy_paths()
+        );
+        remark!("tollgate: warning: {why}: {error:#}");
+        if self.target.is_some() {
+            return Ok(with_own_values);
+        }
+        others[0].shadow = false;
+        others[0].all.push(combine::denial(&why));
+        together(&others)
     }
 
     fn baseline(&self, file: &BaselineFile, texts: &RuleTexts) -> anyhow::Result<Baseline> {
         let mut baseline = file.parse(&texts.baseline)?;
-        let tools = exceptions::in_force(
-            Some(&texts.exceptions),
-            self.registration.command.as_deref(),
-        );
-        let tools = tools.with_context(|| self.exceptions().display().to_string())?;
+        let mut tools = Vec::new();
+        for (server, text) in self.servers.iter().zip(&texts.exceptions) {
+            tools.extend(exceptions::in_force(server, text, self.target.as_ref())?);
+        }
         // Whoever was asked has only agreed not to be asked again.
         let tools = tools
             .into_iter()
@@ -243,9 +306,22 @@ impl ProtectedServer {
             server: crate::wrap::NAME.to_owned(),
             tool,
         }));
-        baseline.guarded_files = guarded::parts_of_paths(self, &file.path);
+        baseline.guarded_files = guarded::parts_of_paths(&self.servers, &file.path);
         Ok(baseline)
     }
+}
+
+/// Also notes that the server has a policy, so that it is missed if it vanishes.
+fn read_policy(server: &mut ProtectedServer) -> anyhow::Result<String> {
+    let text = present_or_new(&server.policy(), server.has_policy)?;
+    if text.is_some() && !std::mem::replace(&mut server.has_policy, true) {
+        Registry::load()?.update(|registry| {
+            for listed in &mut registry.servers {
+                listed.has_policy |= listed.label == server.label;
+            }
+        });
+    }
+    Ok(text.unwrap_or_else(|| POLICY.to_owned()))
 }
 
 /// `None`: the file has never been there. One that has vanished may have had stricter rules than the

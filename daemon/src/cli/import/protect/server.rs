@@ -1,16 +1,16 @@
-//! The folders and files of one protected entry.
-//!
-//! An entry carries an id, so it is known wherever its client starts it. A copy of a project has the
-//! same ids, so a [`Registration`] says to which file each folder belongs.
+//! One protected server: a name in a repository, or in the user's own files. It has one policy, one
+//! file of exceptions and one state directory, however many clones and clients have an entry for it.
 //!
 //! These places do not follow `XDG_CONFIG_HOME` and `XDG_STATE_HOME`. Some clients keep those
 //! variables from their servers, and a `wrap` would then miss the rules that its user has written.
 
-use super::discovery;
+use super::{
+    first_format::FirstTarget,
+    located::{self, LocatedEntry},
+    repository::Project,
+};
 use crate::{
-    cli::import::{clients::App, names, origin},
-    file,
-    state_file::StateFile,
+    cli::import::{clients::App, names, origin, read},
     sys::HOME_VARIABLE,
 };
 use anyhow::{Context as _, bail, ensure};
@@ -18,7 +18,8 @@ use clap::ValueEnum as _;
 use proto::admin::approvals::Approval;
 use serde::{Deserialize, Serialize};
 use std::{
-    env, fs,
+    collections::{BTreeMap, BTreeSet},
+    env,
     path::{Path, PathBuf},
 };
 
@@ -26,10 +27,11 @@ pub(super) const CONFIG_FOLDER: &str = ".config/tollgate";
 pub(super) const STATE_FOLDER: &str = ".local/state/tollgate";
 /// These neither split an entry's `command` nor expand `~` in it.
 pub(super) const LITERAL_CLIENTS: [App; 3] = [App::ClaudeCode, App::Codex, App::Gemini];
-const VERSION: u32 = 1;
+/// How many setups of a server are remembered.
+const SETUPS_MAX: usize = 32;
 
 // The options of `tollgate wrap` that `tollgate protect` writes.
-#[derive(Clone, Debug, clap::Args)]
+#[derive(Clone, Debug, Default, clap::Args)]
 #[command(next_help_heading = "Written by `tollgate protect`")]
 pub(in crate::cli) struct ProtectedArgs {
     /// The id of this entry. Its policy and your baseline apply, and are followed without a restart
@@ -59,6 +61,17 @@ impl ProtectedArgs {
             .is_some_and(|app| !LITERAL_CLIENTS.contains(&app))
     }
 
+    pub(super) fn checked(self) -> anyhow::Result<Identity> {
+        let (Some(id), Some(client), Some(name)) = (self.protected, self.client, self.name) else {
+            bail!("its --protected needs --client and --name");
+        };
+        ensure!(
+            (1..=32).contains(&id.len()) && id.bytes().all(|byte| byte.is_ascii_alphanumeric()),
+            "the id behind --protected has up to 32 letters and digits"
+        );
+        Ok(Identity { id, client, name })
+    }
+
     pub(super) fn words(&self) -> Vec<String> {
         let client = self.client.and_then(|app| app.to_possible_value());
         let values = [
@@ -73,34 +86,75 @@ impl ProtectedArgs {
     }
 }
 
-/// `entry.json` in the state directory of an entry.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub(super) struct Registration {
-    version: u32,
-    /// The client's file, if it is known.
-    pub file: Option<PathBuf>,
-    /// The values of `--client` and `--name`.
-    client: Option<String>,
-    name: Option<String>,
-    /// Its policy was there once, so its absence is an error.
-    pub has_policy: bool,
-    /// The fingerprint of the command or the URL with which it was last started.
-    pub command: Option<String>,
+/// The values of [`ProtectedArgs`]. A `wrap` finds its entry by them.
+#[derive(PartialEq)]
+pub(super) struct Identity {
+    pub id: String,
+    pub client: App,
+    pub name: String,
 }
 
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(in crate::cli) struct ProtectedServer {
-    /// The name of its state directory and of its policy.
+    /// The name of its files and of its state directory. It never changes.
     pub(super) label: String,
     pub(super) name: String,
-    pub(super) client: App,
-    /// The project whose file has it, if it was found from there.
-    pub(super) project: Option<PathBuf>,
-    pub(super) registration: Registration,
-    /// The policy of the entry of which it is a new copy.
-    pub(super) original_policy: Option<PathBuf>,
-    /// As it is stored.
-    stored: Option<Registration>,
-    home: PathBuf,
+    pub(super) scope: Scope,
+    /// The ids that its entries have had.
+    pub(super) ids: BTreeSet<String>,
+    pub(super) locations: Vec<EntryLocation>,
+    /// Its policy was there once, so its absence is an error.
+    pub(super) has_policy: bool,
+    /// The fingerprint of the command or the URL with which it was last started.
+    pub(super) command: Option<String>,
+    /// The one that was started last comes last.
+    pub(super) setups: Vec<StartedSetup>,
+    pub(super) first_target: Option<FirstTarget>,
+    #[serde(skip)]
+    pub(super) home: PathBuf,
+}
+
+/// Where a server's name counts.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum Scope {
+    User,
+    Repository {
+        /// It has several root commits if its history was rewritten.
+        roots: BTreeSet<String>,
+        /// Each with the root commit that it last had.
+        clones: BTreeMap<PathBuf, Option<String>>,
+    },
+    /// It has only been started where its entry was not found.
+    Unknown,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(super) struct EntryLocation {
+    pub file: PathBuf,
+    #[serde(with = "client_word")]
+    pub client: App,
+    pub project: Option<PathBuf>,
+}
+
+/// What a running server acts on, as two keyed hashes. An exception holds for one target.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(super) struct Target {
+    /// Of the entry as it is written, and of its clone. `protect` can compute this one too.
+    pub entry: String,
+    /// Of the command or URL and the entry's variables, as the client has filled them in.
+    pub values: String,
+}
+
+/// A target with which a server has been started.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(super) struct StartedSetup {
+    /// Approvals have this in their label, so that an answer is for the target that has asked.
+    pub number: u64,
+    pub target: Target,
+    pub client: String,
+    /// See [`Project::folder_in_clone`].
+    pub project: Option<PathBuf>,
 }
 
 pub(super) fn home() -> anyhow::Result<PathBuf> {
@@ -113,174 +167,142 @@ pub(in crate::cli) fn protected_states() -> anyhow::Result<PathBuf> {
     Ok(origin::joined(&home()?, STATE_FOLDER).join("wrap"))
 }
 
-impl ProtectedServer {
-    /// For a `wrap`, which looks for its entry in the project around its working directory.
-    pub(in crate::cli) fn find(args: &ProtectedArgs) -> anyhow::Result<Self> {
-        let (Some(id), Some(client)) = (&args.protected, args.client) else {
-            bail!("name a policy with --policy");
-        };
-        let here = env::current_dir().unwrap_or_default();
-        let found = here.ancestors().find_map(|folder| {
-            let has_entry =
-                |path: &PathBuf| file::document_to_edit(path).is_ok_and(|text| text.contains(id));
-            Some((folder, discovery::files_of(client, folder).find(has_entry)?))
-        });
-        let mut server = Self::of(args, found.as_ref().map(|(_, path)| &**path))?;
-        let project = found
-            .map(|(folder, _)| folder)
-            .filter(|folder| !origin::is_home(folder));
-        server.project = project.map(Path::to_owned);
-        Ok(server)
-    }
-
-    /// `file` has the entry. Nothing is written.
-    pub(super) fn of(args: &ProtectedArgs, file: Option<&Path>) -> anyhow::Result<Self> {
-        let (Some(id), Some(client), Some(name)) = (&args.protected, args.client, &args.name)
-        else {
-            bail!("its --protected needs --client and --name");
-        };
-        let is_id =
-            (1..=32).contains(&id.len()) && id.bytes().all(|byte| byte.is_ascii_alphanumeric());
-        ensure!(
-            is_id,
-            "the id behind --protected has up to 32 letters and digits"
-        );
-        let file = file.map(dunce::canonicalize).transpose()?;
-        let states = protected_states()?;
-        let mut known = Vec::new();
-        for folder in fs::read_dir(&states).into_iter().flatten().flatten() {
-            let label = folder.file_name().to_string_lossy().into_owned();
-            if label.split('-').any(|part| part == id) {
-                let stored = registration_file(&folder.path()).read::<Registration>();
-                known.extend(
-                    stored
-                        .with_context(|| folder.path().display().to_string())?
-                        .map(|stored| (label, stored)),
-                );
-            }
+impl Scope {
+    pub(super) fn of_clone(clone: PathBuf) -> Self {
+        Self::Repository {
+            roots: BTreeSet::new(),
+            clones: [(clone, None)].into(),
         }
-        known.sort_by(|one, other| one.0.cmp(&other.0));
-        let is_same = |(_, own): &&(String, Registration)| {
-            file.is_some()
-                && own
-                    .file
-                    .as_ref()
-                    .and_then(|path| dunce::canonicalize(path).ok())
-                    == file
-        };
-        // A project that has moved keeps its rules.
-        let is_orphan = |(_, own): &&(String, Registration)| {
-            own.file.as_ref().is_none_or(|path| !path.exists())
-        };
-        let found = match (&file, &known[..]) {
-            (Some(_), _) => known.iter().find(is_same).or(known.iter().find(is_orphan)),
-            (None, [] | [_]) => known.first(),
-            (None, _) => bail!(
-                "copies of a project have this entry, and it is started outside of them all, so its policy is not known: \
-                 run `tollgate protect --undo` and `tollgate protect` in this one"
-            ),
-        };
-        let label = found.map(|(label, _)| label.clone()).unwrap_or_else(|| {
-            let plain = format!("{}-{id}", names::plain(name, "_", 40));
-            names::unused(&plain, |label| {
-                known.iter().any(|(taken, _)| taken == label)
-            })
-        });
-        let stored = found.map(|(_, stored)| stored.clone());
-        let earlier = stored.clone().unwrap_or_default();
-        let original = known
-            .iter()
-            .find(|(_, own)| found.is_none() && own.has_policy);
-        let home = home()?;
-        Ok(Self {
-            original_policy: original.map(|(label, _)| rule_file(&home, "policies", label)),
+    }
+
+    /// Notes that the server has an entry in this project, or else in a file of the user.
+    pub(super) fn learn(&mut self, project: Option<&Project>, root: Option<&String>) {
+        if *self == Self::Unknown {
+            *self = project.map_or(Self::User, |own| Self::of_clone(own.clone.clone()));
+        }
+        if let (Self::Repository { roots, clones }, Some(project)) = (self, project) {
+            roots.extend(root.cloned());
+            // A clone that is gone is known by its root commit if it comes back.
+            clones.retain(|path, root| root.is_none() || path.exists());
+            clones.insert(project.clone.clone(), root.cloned());
+        }
+    }
+
+    pub(super) fn has_root(&self, root: &str) -> bool {
+        matches!(self, Self::Repository { roots, .. } if roots.contains(root))
+    }
+
+    pub(super) fn has_any_root(&self) -> bool {
+        matches!(self, Self::Repository { roots, .. } if !roots.is_empty())
+    }
+
+    pub(super) fn root_at(&self, clone: &Path) -> Option<&String> {
+        self.roots_by_clone()?.get(clone)?.as_ref()
+    }
+
+    pub(super) fn clones(&self) -> impl Iterator<Item = &Path> {
+        let all = self.roots_by_clone().into_iter().flat_map(BTreeMap::keys);
+        all.map(PathBuf::as_path)
+    }
+
+    fn roots_by_clone(&self) -> Option<&BTreeMap<PathBuf, Option<String>>> {
+        match self {
+            Self::Repository { clones, .. } => Some(clones),
+            Self::User | Self::Unknown => None,
+        }
+    }
+}
+
+impl EntryLocation {
+    /// The protected entries of this name that the file has now.
+    pub(super) fn entries(&self, name: &str) -> Vec<LocatedEntry> {
+        let text = read(&self.file).ok().flatten().unwrap_or_default();
+        let mut all = located::entries_of(&text, self);
+        all.retain(|own| own.identity.name == name && own.location.project == self.project);
+        all
+    }
+
+    /// The name of the file in lower case, unless that is too common to be guarded.
+    pub(super) fn file_name(&self) -> Option<String> {
+        let name = self.file.file_name()?.to_string_lossy().to_lowercase();
+        (!name.starts_with("settings.") && !name.starts_with("config.")).then_some(name)
+    }
+}
+
+impl ProtectedServer {
+    pub(super) fn new(home: &Path, label: String, name: &str, scope: Scope) -> Self {
+        Self {
             label,
-            name: name.clone(),
-            client,
-            project: None,
-            registration: Registration {
-                version: VERSION,
-                file: file.or(earlier.file),
-                client: client
-                    .to_possible_value()
-                    .map(|value| value.get_name().to_owned()),
-                name: Some(name.clone()),
-                ..earlier
-            },
-            stored,
-            home,
-        })
+            name: name.to_owned(),
+            scope,
+            ids: BTreeSet::new(),
+            locations: Vec::new(),
+            has_policy: false,
+            command: None,
+            setups: Vec::new(),
+            first_target: None,
+            home: home.to_owned(),
+        }
     }
 
-    /// The server with this state directory, if `protect` has wrapped it.
-    pub(super) fn in_directory(state: &Path) -> Option<Self> {
-        let stored: Registration = registration_file(state).read().ok()??;
-        Some(Self {
-            label: state.file_name()?.to_str()?.to_owned(),
-            name: stored.name.clone()?,
-            client: App::from_str(stored.client.as_ref()?, false).ok()?,
-            project: None,
-            original_policy: None,
-            registration: stored.clone(),
-            stored: Some(stored),
-            home: home().ok()?,
-        })
+    /// Its name with that of its repository's folder, such as `files@shop`.
+    pub(super) fn qualified_name(&self) -> String {
+        let owner = match self.scope.clones().find_map(Path::file_name) {
+            Some(folder) => names::plain(&folder.to_string_lossy(), "_", 40),
+            None if self.scope == Scope::User => "user".to_owned(),
+            None => "project".to_owned(),
+        };
+        format!("{}@{owner}", names::plain(&self.name, "_", 40))
     }
 
-    pub(in crate::cli) fn all() -> Vec<Self> {
-        let folders = protected_states()
-            .into_iter()
-            .flat_map(fs::read_dir)
-            .flatten();
-        folders
-            .flatten()
-            .filter_map(|folder| Self::in_directory(&folder.path()))
-            .collect()
+    pub(super) fn add_location(&mut self, new: &EntryLocation) {
+        if !self.locations.contains(new) {
+            self.locations.retain(|own| own.file.exists());
+            self.locations.push(new.clone());
+        }
     }
 
-    /// Its label is its name, its id, and perhaps a number.
-    pub(super) fn id(&self) -> Option<&str> {
-        self.label
-            .rsplit('-')
-            .find(|part| part.parse::<u32>().is_err())
+    /// The locations that still have a protected entry for it.
+    pub(super) fn present_locations(&self) -> impl Iterator<Item = &EntryLocation> {
+        let all = self.locations.iter();
+        all.filter(|own| !own.entries(&self.name).is_empty())
+    }
+
+    pub(super) fn add_setup(&mut self, entry: &LocatedEntry, target: &Target) {
+        let highest = self.setups.iter().map(|own| own.number).max();
+        let known = self.setups.iter().position(|own| own.target == *target);
+        let number = known.map_or(highest.unwrap_or(0) + 1, |at| self.setups.remove(at).number);
+        self.setups.push(StartedSetup {
+            number,
+            target: target.clone(),
+            client: entry.identity.client.client().name.to_owned(),
+            project: entry.folder_in_clone().map(Path::to_owned),
+        });
+        if self.setups.len() > SETUPS_MAX {
+            self.setups.remove(0);
+        }
+    }
+
+    /// What the label of an approval has in the place of the server's name.
+    pub(super) fn name_with(&self, setup: &StartedSetup) -> String {
+        format!("{} (setup {})", self.name, setup.number)
     }
 
     /// A wrap has no names for its grant and its server, so those of a protected entry stand in.
     pub(in crate::cli) fn name_approvals(state: &Path, approvals: &mut [Approval]) {
-        let Some(server) = Self::in_directory(state) else {
+        let Some(server) = Self::all().into_iter().find(|own| own.state() == state) else {
             return;
         };
-        let client = server.client.client().name;
         for approval in approvals {
             let label = approval.label.take().unwrap_or_default();
-            let project = label.split_once(&format!(" of {client} "));
-            approval.label = project.map(|(_, project)| project.to_owned());
-            client.clone_into(&mut approval.grant);
+            for client in App::value_variants().iter().map(|app| app.client().name) {
+                if let Some((_, project)) = label.split_once(&format!(" of {client} in ")) {
+                    approval.label = Some(format!("in {project}"));
+                    client.clone_into(&mut approval.grant);
+                }
+            }
             approval.server.clone_from(&server.name);
         }
-    }
-
-    /// Whether its client's file has been seen without it, as after an undo.
-    pub(super) fn has_left_its_file(&self) -> bool {
-        let text = self
-            .registration
-            .file
-            .as_deref()
-            .map(file::document_to_edit);
-        text.zip(self.id())
-            .is_some_and(|(text, id)| !text.is_ok_and(|text| text.contains(id)))
-    }
-
-    /// The name of its client's file in lower case, unless that is too common to be guarded.
-    pub(super) fn file_name(&self) -> Option<String> {
-        let name = self
-            .registration
-            .file
-            .as_ref()?
-            .file_name()?
-            .to_string_lossy()
-            .to_lowercase();
-        (!name.starts_with("settings.") && !name.starts_with("config.")).then_some(name)
     }
 
     pub(super) fn state(&self) -> PathBuf {
@@ -296,34 +318,23 @@ impl ProtectedServer {
     pub(super) fn exceptions(&self) -> PathBuf {
         rule_file(&self.home, "exceptions", &self.label)
     }
-
-    /// The path and the content of the registration, if that is not stored as it is.
-    pub(super) fn unsaved_registration(&self) -> Option<(PathBuf, Vec<u8>)> {
-        let content = serde_json::to_vec(&self.registration).ok()?;
-        (self.stored.as_ref() != Some(&self.registration))
-            .then(|| (registration_file(&self.state()).path, content))
-    }
-
-    pub(super) fn save_registration(&mut self) -> std::io::Result<()> {
-        if self.unsaved_registration().is_some() {
-            let file = registration_file(&self.state());
-            let _lock = file.lock()?;
-            file.write(&self.registration)?;
-            self.stored = Some(self.registration.clone());
-        }
-        Ok(())
-    }
 }
 
 fn rule_file(home: &Path, folder: &str, label: &str) -> PathBuf {
     origin::joined(home, format!("{CONFIG_FOLDER}/{folder}/{label}.yaml"))
 }
 
-fn registration_file(state: &Path) -> StateFile {
-    StateFile {
-        path: state.join("entry.json"),
-        version_max: VERSION,
-        bytes_max: 64 << 10,
-        without_it: "and run `tollgate protect` again",
+/// Stores a client as the value of `--client`.
+mod client_word {
+    use super::App;
+    use clap::ValueEnum as _;
+    use serde::{Deserialize as _, Deserializer, Serializer, de::Error as _};
+
+    pub(super) fn serialize<S: Serializer>(app: &App, to: S) -> Result<S::Ok, S::Error> {
+        to.serialize_str(app.to_possible_value().unwrap_or_default().get_name())
+    }
+
+    pub(super) fn deserialize<'d, D: Deserializer<'d>>(from: D) -> Result<App, D::Error> {
+        App::from_str(&String::deserialize(from)?, false).map_err(D::Error::custom)
     }
 }

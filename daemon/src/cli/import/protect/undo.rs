@@ -2,7 +2,10 @@
 //! directory, so that a project gains no file.
 
 use super::{
-    Plan, ProtectArgs, ServerRow, State, discovery, entry, remote,
+    Plan, ProtectArgs, ServerRow, State, discovery, entry,
+    located::LocatedEntry,
+    registry::Registry,
+    remote,
     server::{ProtectedServer, STATE_FOLDER, home},
     shown,
 };
@@ -65,6 +68,8 @@ pub(super) fn plan(args: &ProtectArgs) -> anyhow::Result<Plan> {
     let mut plan = Plan {
         effect: "These servers run without Tollgate, and your rules, the trail and copies of these files are kept."
             .to_owned(),
+        // A damaged list must not keep anybody from taking Tollgate out.
+        registry: Registry::load().ok().filter(|own| !own.servers.is_empty()),
         ..Plan::default()
     };
     for row in unreadable {
@@ -78,13 +83,9 @@ pub(super) fn plan(args: &ProtectArgs) -> anyhow::Result<Plan> {
         plan.restore(file)
             .with_context(|| file.path.display().to_string())?;
     }
-    let mut elsewhere = ProtectedServer::all();
-    elsewhere.retain(|server| !server.has_left_its_file());
-    let mut elsewhere = BTreeSet::from_iter(
-        elsewhere
-            .into_iter()
-            .filter_map(|server| server.registration.file),
-    );
+    let servers = plan.registry.iter().flat_map(|own| &own.servers);
+    let locations = servers.flat_map(ProtectedServer::present_locations);
+    let mut elsewhere = BTreeSet::from_iter(locations.map(|own| own.file.clone()));
     for file in &files {
         elsewhere.remove(&dunce::canonicalize(&file.path)?);
     }
@@ -120,13 +121,10 @@ impl Plan {
                 unwrapped.push((entry, own));
             }
             // Its rules must find it again, although its project may have moved.
-            let server = entry::identity_in(&entry.value)
-                .and_then(|identity| ProtectedServer::of(&identity, Some(&file.path)).ok());
-            if let Some((path, content)) = server
-                .and_then(|server| server.unsaved_registration())
-                .filter(|(path, _)| path.exists())
+            if let Some(registry) = &mut self.registry
+                && let Ok(located) = LocatedEntry::new(file, entry, &entry.value)
             {
-                self.changes.file(path, content, Access::Private);
+                registry.enter(&located);
             }
             self.servers
                 .push(ServerRow::new(file, entry.title(), State::Restored));

@@ -1,6 +1,6 @@
 //! The approvals of all wraps as one list.
 
-use super::{Wraps, policies, refusal};
+use super::{Wraps, refusal};
 use crate::{
     catalog::GuessedTools,
     cli::{
@@ -100,32 +100,39 @@ pub(super) fn answer(wraps: &Wraps, request: &AnswerApproval) -> anyhow::Result<
 }
 
 pub(super) fn always_allow(wraps: &Wraps, id: &str) -> anyhow::Result<()> {
-    let (path, _, approval) = find(id)?;
+    let (path, id, approval) = find(id)?;
     let is_of_posture =
         approval.rule == BASELINE_RULE && !approval.message.contains(GUARDED_FILE_REASON);
     let entry = wraps.entry_in(&path).filter(|_| is_of_posture);
     let entry = entry.context("only the baseline's posture has exceptions")?;
     let server = &entry.server;
+    let label = directory::label(&path, id)?;
+    let mut setups = server.setups.iter();
+    let setup = setups.find(|own| label.starts_with(&server.name_with(own))).context(
+        "it is not certain which entry has started this server: start its client in its project",
+    )?;
     let tools = GuessedTools::of_shown(&entry.tools().unwrap_or_default());
     let arguments = approval.arguments.as_deref().map(str::as_bytes);
     let arguments = arguments.filter(|json| Object::read(json).is_some());
     // The exception for a tool that calls others covers none of those.
     match NamedTool::of(&tools, &approval.tool, arguments) {
         Some(NamedTool::Name(name)) => {
-            exceptions::add(server, StoredException::new(server, &name)?)?
+            exceptions::add(server, StoredException::new(setup, &name)?)?
         }
         Some(NamedTool::Missing | NamedTool::Unclear) => {
             bail!("it is not clear which tool it calls: name that in `tollgate protect --allow`")
         }
         None => {}
     }
-    exceptions::add(server, StoredException::new(server, &approval.tool)?)?;
+    exceptions::add(server, StoredException::new(setup, &approval.tool)?)?;
     let again = TryCall {
         tool: approval.tool,
         arguments: approval.arguments,
         server: Some(entry.title.clone()),
     };
-    let tried = policies::try_call(wraps, &again, entry.policy()?.document.as_bytes());
+    let mut rules = server.present_rules()?;
+    rules.target = Some(setup.target.clone());
+    let tried = entry.try_call(&rules, &again, entry.policy()?.document.as_bytes());
     ensure!(
         !tried.is_ok_and(|tried| tried.code == "approval"),
         "the server's own policy asks too. Change that under Policies, where the risk `low` exempts a tool"

@@ -7,7 +7,7 @@ use crate::{
     cli::{
         import::{
             changes::{Access, Changes},
-            protect::{rules::POLICY, shown},
+            protect::{registry::Applicable, rules::POLICY, shown},
             read,
         },
         wrap::{self, block_on},
@@ -27,7 +27,7 @@ use proto::{
     policy,
     time::rfc3339,
 };
-use std::{sync::Mutex, time::UNIX_EPOCH};
+use std::{collections::BTreeSet, sync::Mutex, time::UNIX_EPOCH};
 
 /// A file has no versions, so its content stands for one. 0 would mean that there is no policy.
 fn version(text: &str) -> u64 {
@@ -41,9 +41,7 @@ pub(super) fn list(wraps: &Wraps) -> Policies {
 
 pub(super) fn try_call(wraps: &Wraps, request: &TryCall, document: &[u8]) -> anyhow::Result<Tried> {
     let entry = wraps.entry(request.server.as_deref().unwrap_or_default())?;
-    let baseline = entry.server.present_baseline()?;
-    let baseline = Some((&baseline, crate::wrap::NAME));
-    admin::tried(request, document, baseline, entry.tools().ok().as_deref()).map_err(refusal)
+    entry.try_call(&entry.server.present_rules()?, request, document)
 }
 
 pub(super) fn save(wraps: &Wraps, request: &Put, document: &[u8]) -> anyhow::Result<Written> {
@@ -79,7 +77,42 @@ pub(super) fn save(wraps: &Wraps, request: &Put, document: &[u8]) -> anyhow::Res
     })
 }
 
+fn strictness(tried: &Tried) -> u8 {
+    match &*tried.code {
+        _ if tried.admitted => 0,
+        "undetermined" => 1,
+        "approval" => 2,
+        _ => 3,
+    }
+}
+
 impl Entry {
+    /// The strictest verdict of `document` and of the other policies that apply.
+    pub(super) fn try_call(
+        &self,
+        rules: &Applicable,
+        request: &TryCall,
+        document: &[u8],
+    ) -> anyhow::Result<Tried> {
+        let baseline = rules.present_baseline()?;
+        let baseline = Some((&baseline, crate::wrap::NAME));
+        let tools = self.tools().ok();
+        let under =
+            |text: &[u8]| admin::tried(request, text, baseline, tools.as_deref()).map_err(refusal);
+        let mut strictest = under(document)?;
+        for path in rules.servers[1..].iter().map(|other| other.policy()) {
+            let mut tried = under(read(&path)?.as_deref().unwrap_or(POLICY).as_bytes())?;
+            if strictness(&tried) > strictness(&strictest) {
+                tried.line = None;
+                tried
+                    .details
+                    .push(format!("This rule is in {}.", shown(&path)));
+                strictest = tried;
+            }
+        }
+        Ok(strictest)
+    }
+
     fn text(&self) -> anyhow::Result<String> {
         Ok(read(&self.server.policy())?.unwrap_or_else(|| POLICY.to_owned()))
     }
@@ -88,9 +121,13 @@ impl Entry {
     pub(super) fn problem(&self) -> Option<String> {
         let path = self.server.policy();
         let check = || {
-            self.server.present_baseline()?;
+            let alone = Applicable {
+                servers: vec![self.server.clone()],
+                target: None,
+            };
+            alone.present_baseline()?;
             ensure!(
-                path.exists() || !self.server.registration.has_policy,
+                path.exists() || !self.server.has_policy,
                 "{} has vanished: put it back, or save a new policy",
                 shown(&path)
             );
@@ -108,6 +145,8 @@ impl Entry {
         let path = self.server.policy();
         let changed = path.metadata().and_then(|about| about.modified()).ok();
         let changed = changed.and_then(|time| time.duration_since(UNIX_EPOCH).ok());
+        let locations = self.server.locations.iter();
+        let clients = BTreeSet::from_iter(locations.map(|own| own.client.client().name));
         PolicyUse {
             name: self.title.clone(),
             origin: "protect".to_owned(),
@@ -117,8 +156,8 @@ impl Entry {
             by: None,
             why: Vec::from_iter(self.problem()),
             servers: vec![self.title.clone()],
-            grants: vec![self.server.client.client().name.to_owned()],
-            grants_total: 1,
+            grants_total: clients.len(),
+            grants: clients.into_iter().map(String::from).collect(),
         }
     }
 

@@ -72,7 +72,7 @@ pub(super) fn health(wraps: &Wraps, request: &GetHealth) -> anyhow::Result<Healt
         request
             .server
             .as_ref()
-            .is_none_or(|title| *title == entry.title)
+            .is_none_or(|title| *title == entry.title || *title == entry.server.label)
     };
     let mut servers = Vec::new();
     for entry in wraps.entries.iter().filter(is_wanted) {
@@ -141,13 +141,16 @@ fn health_by(lines: &[AuditLine]) -> Health {
 impl Entry {
     fn resource(&self) -> Resource {
         let server = &self.server;
-        let file = server
-            .registration
-            .file
-            .as_deref()
-            .map(|file| format!(", {}", shown(file)));
+        let mut locations = Vec::from_iter(server.present_locations());
+        let has_left = locations.is_empty() && !server.locations.is_empty();
+        if has_left {
+            locations.extend(&server.locations);
+        }
+        let files = locations
+            .iter()
+            .map(|own| format!("{}, {}", own.client.client().name, shown(&own.file)));
         let mut why = Vec::from_iter(self.problem());
-        let state = if server.has_left_its_file() {
+        let state = if has_left {
             why = vec!["its client's file no longer has this protected entry".to_owned()];
             "not protected"
         } else if why.is_empty() {
@@ -163,11 +166,7 @@ impl Entry {
             changed: None,
             by: None,
             state: state.to_owned(),
-            summary: format!(
-                "wrap {}{}",
-                server.client.client().name,
-                file.unwrap_or_default()
-            ),
+            summary: format!("wrap {}", Vec::from_iter(files).join("; ")),
             label: None,
             expires: None,
             why,
@@ -175,7 +174,7 @@ impl Entry {
     }
 
     fn pins(&self) -> anyhow::Result<PinStore> {
-        let command = self.server.registration.command.as_ref();
+        let command = self.server.command.as_ref();
         let command = command.context("it has not run under protection yet: start its client")?;
         Ok(PinStore::by_fingerprint(
             &self.server.state(),
