@@ -26,3 +26,4 @@ mod soak;
 mod stdio;
 mod stored;
 mod tutorials;
+mod week;
