@@ -7,10 +7,7 @@ use crate::{
 use proto::policy::report::{self, Dispatcher};
 
 /// A warning for each such tool through which calls escape a rule.
-pub(super) fn bypassed_rules(
-    policy: &PolicyDocument,
-    tools: &RatedTools,
-) -> Vec<FileProblem> {
+pub(super) fn bypassed_rules(policy: &PolicyDocument, tools: &RatedTools) -> Vec<FileProblem> {
     let dispatchers = tools.iter().filter(|(tool, _)| tool.calls_others());
     let problems = dispatchers.filter_map(|(tool, guess)| {
         let dispatcher = Dispatcher {

@@ -156,7 +156,9 @@ pub(super) fn check(
             .filter(|(name, _)| **name == *policy.name);
         let mut has_dispatcher = false;
         for (_, name) in own.clone() {
-            let Some(tools) = definitions.get(name) else { continue; };
+            let Some(tools) = definitions.get(name) else {
+                continue;
+            };
             problems.extend(bypassed_rules(policy, tools));
             has_dispatcher |= tools.iter().any(|(_, guess)| guess.dispatch.is_some());
         }

@@ -2,7 +2,12 @@
 
 use super::{dispatchers::bypassed_rules, findings::Findings, live::Definitions};
 use crate::{
-    catalog::GuessedTools, cli::tools::RatedTools, clock, config::PolicyDocument, file, view::{PinMode, View},
+    catalog::GuessedTools,
+    cli::tools::RatedTools,
+    clock,
+    config::PolicyDocument,
+    file,
+    view::{PinMode, View},
 };
 use anyhow::{Context as _, anyhow, ensure};
 use proto::{

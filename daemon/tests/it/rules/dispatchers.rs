@@ -2,7 +2,10 @@
 
 use super::{settled::Browser, shown_risks::assert_checked};
 use serde_json::{Value, json};
-use std::sync::{Arc, atomic::{AtomicUsize, Ordering::Relaxed}};
+use std::sync::{
+    Arc,
+    atomic::{AtomicUsize, Ordering::Relaxed},
+};
 use support::{
     dashboard::between,
     setups::{
@@ -155,7 +158,11 @@ fn a_named_tool_that_pins_withhold_is_not_reached() {
         assert_eq!(through(&client, name), expected, "{name}");
     }
     assert!(done(&gate, "tools s").contains("withheld"));
-    for (tool, expected) in [("call_tool", "deny"), ("click", "deny"), ("list_notes", "allow")] {
+    for (tool, expected) in [
+        ("call_tool", "deny"),
+        ("click", "deny"),
+        ("list_notes", "allow"),
+    ] {
         assert_checked(&gate, tool, &json!({ "name": "click" }), expected);
     }
 }
@@ -175,7 +182,9 @@ fn only_a_tool_that_is_named_like_a_dispatcher_needs_the_whole_list() {
         match last.load(Relaxed) {
             0 => asked.error(-32603),
             1 => asked.result(json!({ "tools": tools })),
-            _ if asked.params["cursor"].is_null() => asked.result(json!({ "tools": tools, "nextCursor": "2" })),
+            _ if asked.params["cursor"].is_null() => {
+                asked.result(json!({ "tools": tools, "nextCursor": "2" }))
+            }
             _ => asked.result(played::tools(["wipe"])),
         }
     });

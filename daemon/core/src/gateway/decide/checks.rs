@@ -19,7 +19,7 @@ use crate::{
         route,
     },
     servers::{
-        catalog::Snapshot,
+        catalog::{Snapshot, is_named_like_dispatcher},
         sessions::{Claims, Session},
     },
     state::limiter::{ReserveError, Unspent},
@@ -128,7 +128,8 @@ impl<'a> Checks<'a> {
         };
         let has_rules = self.view.rules.any;
         let is_plain = !has_rules
-            && !policy.is_some_and(|policy| policy.has_posture() || super::definition::follows_named_tool(policy, &subject));
+            && !policy
+                .is_some_and(|policy| policy.has_posture() || follows_named_tool(policy, &subject));
         let mut verdict = if is_plain {
             admit(&subject, policy, &caller, limiter.usage())
         } else {
@@ -453,4 +454,11 @@ fn without_quota(
         .then_some(Bound::Counters)
         .or((refused.code == Code::Unreachable).then_some(Bound::QuotaWait));
     reply
+}
+
+/// Whether a call may name another tool that the policy restricts.
+#[inline]
+pub(super) fn follows_named_tool(policy: &Policy, subject: &Subject<'_>) -> bool {
+    (policy.withholds_tools() || policy.has_posture())
+        && subject.tool().is_some_and(is_named_like_dispatcher)
 }

@@ -1,7 +1,7 @@
 //! Finds the definition that judges a call: the one in the latest list that its own connection has
 //! had since the server's last change. Without such a definition, the gateway lists first.
 
-use super::checks::Checks;
+use super::checks::{Checks, follows_named_tool};
 use crate::{
     base::view::PinMode,
     gateway::{
@@ -9,7 +9,7 @@ use crate::{
         route::Target,
     },
     servers::{
-        catalog::{DEFINITION_LIFE, Definition, Snapshot, is_named_like_dispatcher},
+        catalog::{DEFINITION_LIFE, Definition, Snapshot},
         sessions::Session,
     },
 };
@@ -31,13 +31,6 @@ pub(super) enum NoDefinition<'a> {
     Unlisted,
     /// The list has failed for this reason.
     ListFailed(&'a str),
-}
-
-/// Whether a call may name another tool that the policy restricts.
-#[inline]
-pub(super) fn follows_named_tool(policy: &Policy, subject: &Subject<'_>) -> bool {
-    (policy.withholds_tools() || policy.has_posture())
-        && subject.tool().is_some_and(is_named_like_dispatcher)
 }
 
 impl<'a> Checks<'a> {
@@ -92,7 +85,9 @@ impl<'a> Checks<'a> {
     ) -> Result<&'s Definition, NoDefinition<'a>> {
         let lacks = |own: &Snapshot| own.lacks(name, self.life(), self.context.now.boot_ns);
         match self.definition(snapshot, name) {
-            Err(NoDefinition::Needs(_)) if snapshot.is_some_and(lacks) => Err(NoDefinition::Unlisted),
+            Err(NoDefinition::Needs(_)) if snapshot.is_some_and(lacks) => {
+                Err(NoDefinition::Unlisted)
+            }
             other => other,
         }
     }

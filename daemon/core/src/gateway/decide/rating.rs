@@ -1,7 +1,10 @@
 //! Evaluates a policy with what the definitions of a server's tools say: the risk of a call, and
 //! the tool that it calls by name.
 
-use super::{checks::Checks, definition::{NoDefinition, follows_named_tool}};
+use super::{
+    checks::{Checks, follows_named_tool},
+    definition::NoDefinition,
+};
 use crate::{
     gateway::{request::context::NeededFact, route::Target},
     servers::catalog::{CallGuess, Definition, Guess, Snapshot, is_named_like_dispatcher},

@@ -203,7 +203,10 @@ impl<'a> Checks<'a> {
                 Some(NamedTool::Name(named)) => {
                     noun = "call's named tool";
                     // The tools behind a search are in no list, so none could ever be accepted.
-                    if !matches!(self.definition_of_named(snapshot, &named), Err(NoDefinition::Unlisted)) {
+                    if !matches!(
+                        self.definition_of_named(snapshot, &named),
+                        Err(NoDefinition::Unlisted)
+                    ) {
                         accepted = is_accepted(&named);
                     }
                 }

@@ -43,7 +43,7 @@ impl Catalog {
         }
         let cursor = result.get("nextCursor").and_then(|cursor| cursor.as_str());
         let page = DatedPage {
-is_only_page: request.begins_list && cursor.is_none(),
+            is_only_page: request.begins_list && cursor.is_none(),
             page,
             route: key.route,
             requested: request.stamp,

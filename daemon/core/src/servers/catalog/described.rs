@@ -68,7 +68,8 @@ impl AssessedTools {
             let Some(listed) = place.and_then(|at| self.pages[at].by_name.get(&tool.name)) else {
                 return tool.clone();
             };
-            let others = (mode != PinMode::Off).then(|| pins.forms_beside(&tool.name, &listed.digests()[0]));
+            let others =
+                (mode != PinMode::Off).then(|| pins.forms_beside(&tool.name, &listed.digests()[0]));
             let others = others.into_iter().flatten().map(str::as_bytes);
             let others = Vec::from_iter(others.map(Guess::of_definition));
             let mut guess = listed

@@ -5,8 +5,10 @@ use super::{Guess, ToolClass, ToolDefinition};
 use crate::{lock, state::pins::PinDocument};
 use proto::{
     admin::servers::{CallRating, RatedArgument, RatedValue, Tool, ToolRatings},
-    policy::{Choice, Code, KnownTools, NamedTool, Rating, TargetKind, ToolRisk, report::CallReport},
- trial::Trial,
+    policy::{
+        Choice, Code, KnownTools, NamedTool, Rating, TargetKind, ToolRisk, report::CallReport,
+    },
+    trial::Trial,
 };
 use serde_json::Value;
 use std::{collections::BTreeSet, sync::Mutex};
@@ -55,7 +57,7 @@ impl Guess {
                 choices: choices.collect(),
                 doubt: self.doubt.map(sent),
                 dispatch: self.dispatch.clone(),
-withheld: self.is_withheld,
+                withheld: self.is_withheld,
             }),
         }
     }
@@ -82,7 +84,7 @@ withheld: self.is_withheld,
             doubt: ratings.doubt.as_ref().map(received),
             digest: tool.digest.as_deref().map(Into::into),
             dispatch: ratings.dispatch.clone(),
-is_withheld: ratings.withheld,
+            is_withheld: ratings.withheld,
         }
     }
 }
@@ -122,7 +124,12 @@ impl GuessedTools {
     }
 
     /// Turns the report of a trial into a denial if pins withhold its tool, or the one that it names.
-    pub fn with_pins(&self, report: CallReport, trial: &Trial<'_>, withholds_unlisted: bool) -> CallReport {
+    pub fn with_pins(
+        &self,
+        report: CallReport,
+        trial: &Trial<'_>,
+        withholds_unlisted: bool,
+    ) -> CallReport {
         let is_denied = !report.admitted && report.code != Code::Approval.as_str();
         if is_denied || trial.target.kind != TargetKind::Tool {
             return report;

@@ -26,7 +26,9 @@ mod snapshot;
 mod store;
 mod text_keys;
 
-pub use class::{Assessment, CallGuess, Guess, ToolClass, is_named_like_dispatcher, risk_of, risk_of_definition};
+pub use class::{
+    Assessment, CallGuess, Guess, ToolClass, is_named_like_dispatcher, risk_of, risk_of_definition,
+};
 pub use described::{AssessedTools, describe};
 pub use enforced::{GuessedTools, pinned_tools};
 pub use list::{Lister, ToolDefinition};

@@ -75,12 +75,17 @@ impl Snapshot {
     /// Whether a current list is known to lack this name. Only a list of one page can show that,
     /// because a client need not read all pages.
     pub fn lacks(&self, name: &str, life: Duration, now_ns: u64) -> bool {
-        let Some((tools, dated)) = (self.own.as_ref()).and_then(|own| Some((own, own.pages.first()?))) else {
+        let Some((tools, dated)) =
+            (self.own.as_ref()).and_then(|own| Some((own, own.pages.first()?)))
+        else {
             return false;
         };
         let age = Duration::from_nanos(now_ns.saturating_sub(dated.arrived_ns));
         let is_current = tools.is_latest(dated, self.changed) && age < life;
-        is_current && dated.is_only_page && !dated.page.is_cut && !dated.page.by_name.contains_key(name)
+        is_current
+            && dated.is_only_page
+            && !dated.page.is_cut
+            && !dated.page.by_name.contains_key(name)
     }
 
     /// The definition in a list that was requested on the reader's own connection at `stamp` or

@@ -27,11 +27,21 @@ pub(super) enum Dispatch {
 #[inline]
 pub fn is_named_like_dispatcher(tool: &str) -> bool {
     let name = tool.as_bytes();
-    let ends_with = |verb: &[u8]| name[name.len().saturating_sub(verb.len())..].eq_ignore_ascii_case(verb);
+    let ends_with =
+        |verb: &[u8]| name[name.len().saturating_sub(verb.len())..].eq_ignore_ascii_case(verb);
     // Splitting a name into words allocates, which most calls are spared.
-    if name.windows(4).any(|part| part.eq_ignore_ascii_case(b"tool")) {
+    if name
+        .windows(4)
+        .any(|part| part.eq_ignore_ascii_case(b"tool"))
+    {
         let words = Words::of(tool);
-        words.has(CALLS) || words.has("use run exec execute")
+        // The verb must come first: in `list_tool_calls` the same word is a noun.
+        let mut before = words
+            .0
+            .iter()
+            .take_while(|word| !is_in(word, "tool get list"));
+        before.any(|word| is_in(word, CALLS) || is_in(word, "use run exec execute calltool"))
+            || words.0 == ["tool", "call"]
     } else {
         ends_with(b"call") || ends_with(b"dispatch") || ends_with(b"invoke")
     }
@@ -47,9 +57,9 @@ impl ToolDefinition {
 impl Signs<'_> {
     pub(super) fn dispatch(&self, tool: &str) -> Option<Dispatch> {
         let takes = |list| {
-            self.arguments
-                .iter()
-                .any(|argument| (argument.is_object || !argument.is_flag) && argument.name.has(list))
+            self.arguments.iter().any(|argument| {
+                (argument.is_object || !argument.is_flag) && argument.name.has(list)
+            })
         };
         if !takes(INPUTS) {
             return None;

@@ -148,7 +148,7 @@ impl Guess {
             doubt: None,
             digest: None,
             dispatch: None,
-is_withheld: false,
+            is_withheld: false,
         }
     }
 
@@ -188,7 +188,7 @@ is_withheld: false,
             doubt,
             digest: None,
             dispatch,
-is_withheld: false,
+            is_withheld: false,
         }
     }
 }

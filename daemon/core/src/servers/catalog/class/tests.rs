@@ -154,8 +154,17 @@ fn a_tool_that_calls_others_by_name_waits_while_that_tool_is_not_known() {
             json!({ "action_id": {}, "args": { "type": "object" } }),
             None,
         ),
-        ("list_alerts", json!({ "tool_name": {}, "params": {} }), None),
-        ("invoke_function", json!({ "name": {}, "payload": {} }), None),
+        (
+            "list_alerts",
+            json!({ "tool_name": {}, "params": {} }),
+            None,
+        ),
+        (
+            "invoke_function",
+            json!({ "name": {}, "payload": {} }),
+            None,
+        ),
+        ("list_tool_calls", json!({ "tool": {}, "params": {} }), None),
         ("use", json!({ "calls": { "items": call } }), None),
         ("use", json!({ "server": {}, "tool": {}, "args": {} }), None),
     ] {
@@ -174,8 +183,16 @@ fn a_tool_that_calls_others_by_name_waits_while_that_tool_is_not_known() {
 fn a_name_alone_calls_no_tool() {
     for tool in [
         tool("describe_tool", "", json!({ "tool_name": {} })),
-        tool("get_report", "Tool to get a report.", json!({ "id": {}, "params": {} })),
-        tool("get_tool_info", "", json!({ "tool_name": {}, "include_parameters": { "type": "boolean" } })),
+        tool(
+            "get_report",
+            "Tool to get a report.",
+            json!({ "id": {}, "params": {} }),
+        ),
+        tool(
+            "get_tool_info",
+            "",
+            json!({ "tool_name": {}, "include_parameters": { "type": "boolean" } }),
+        ),
         tool(
             "get_prompt",
             "This tool gets a prompt.",
