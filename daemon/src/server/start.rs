@@ -160,6 +160,9 @@ impl Gateway {
     }
 }
 
+/// How long a stopping runtime ends the sessions that have only listed.
+const LISTINGS_END: Duration = Duration::from_millis(500);
+
 /// One runtime: accepts on its own sockets, listening on its own connections, until the shutdown ends.
 async fn worker(shared: Arc<SharedState>, connections: Arc<Connections>, sockets: Sockets) {
     let mut phase = shared.drain.subscribe();
@@ -181,6 +184,7 @@ async fn worker(shared: Arc<SharedState>, connections: Arc<Connections>, sockets
         () = Drain::reached(&mut phase, Phase::Ended) => {}
         () = sweeping => {}
     }
+    let _ = tokio::time::timeout(LISTINGS_END, worker.end_listings()).await;
     // Exchanges of connections that are cut settle when the runtime drops them.
 }
 

@@ -259,9 +259,9 @@ fn sessions_at_an_http_server_are_apart_beyond_the_bound_on_processes_and_are_en
             .each_ref()
             .map(|client| text(&client.legacy_call("s_who", json!({})).message()))
     };
-    // Session 0 is the grant's shared one, on which the server was asked for its instructions.
-    assert_eq!(sessions(), ["1", "2", "3"]);
-    assert_eq!(sessions(), ["1", "2", "3"]);
+    // The first client gets the session in which the server was asked for its instructions.
+    assert_eq!(sessions(), ["0", "1", "2"]);
+    assert_eq!(sessions(), ["0", "1", "2"]);
     assert_eq!(clients[1].request("DELETE", &[], b"").status, 204);
     assert_eq!(server.ended.load(Relaxed), 1);
     eventually("the idle connections are closed", || {
@@ -441,6 +441,8 @@ fn a_call_is_not_sent_if_it_is_cancelled_or_its_session_ends_while_it_waits_for_
             &json!({ "s": { "url": format!("http://{}/mcp", server.address) } }),
             "",
         );
+        // The first client ends the session that was opened for it, so the call must open one.
+        askable(gate.client("", &token)).request("DELETE", &[], b"");
         let client = askable(gate.client("", &token));
         let post = |message: Value| client.request("POST", &[], message.to_string().as_bytes());
         let call = || {

@@ -291,8 +291,11 @@ fn a_session_that_has_ended_calls_nothing_after_a_restart() {
     );
     let gate = gate.restart(Signal::INT);
     client.address = gate.address;
+    eventually("the unused session at b ends with the node", || {
+        server.ended.load(Relaxed) == 1
+    });
     assert_eq!(client.request("DELETE", &[], b"").status, 204);
-    assert_eq!(server.ended.load(Relaxed), 1);
+    assert_eq!(server.ended.load(Relaxed), 2);
     let gate = gate.restart(Signal::INT);
     client.address = gate.address;
     for tool in ["b_t", "a_t"] {

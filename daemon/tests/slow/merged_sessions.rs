@@ -90,7 +90,10 @@ fn a_question_its_answer_and_its_call_may_each_be_on_another_node_and_the_timeou
         at(&nodes[0], &client).request("DELETE", &[], b"").status,
         204
     );
-    assert_eq!(server.ended.load(Relaxed), 1);
+    support::eventually(
+        "its own session and those in which two nodes have listed end",
+        || server.ended.load(Relaxed) == 3,
+    );
     for node in &nodes {
         assert_eq!(at(node, &client).legacy("ping", json!({})).status, 404);
     }

@@ -20,7 +20,7 @@ use crate::{
     net::http_io::Response,
     servers::{
         catalog::{FetchedList, LIST_WAIT, ListForm, ListId, ListKind, Listing},
-        sessions::{Claims, Session, Unavailable},
+        sessions::{Claims, ConnectionOwner, Lister, Session, Unavailable},
         upstream::{
             messages::Messages,
             pages::{ListEnd, PAGES_MAX, follow, own_id, page_in},
@@ -56,6 +56,14 @@ impl ClientInfo {
             is_modern: protocol.era == Era::Modern,
             capabilities: protocol.capabilities(message),
             session: protocol.session.clone(),
+        }
+    }
+
+    fn lister(&self) -> Lister<'_> {
+        match &self.session {
+            Some(session) => Lister::Session(session),
+            None if self.is_modern => Lister::Modern,
+            None => Lister::Beginning,
         }
     }
 }
@@ -236,6 +244,19 @@ impl<'a> Members<'a> {
         method: &'static str,
         params: &Value,
     ) -> Option<Messages> {
+        let (context, request) = self.own_request(server, is_own, method, params)?;
+        let reply = self.send(context, Request::Message(request.into())).await;
+        Some(messages(reply, self.context))
+    }
+
+    /// The context and the body of such a request.
+    pub fn own_request(
+        &self,
+        server: &str,
+        is_own: bool,
+        method: &'static str,
+        params: &Value,
+    ) -> Option<(Box<RequestContext>, Vec<u8>)> {
         let mut context = self.context_at(server)?;
         let request =
             json!({ "jsonrpc": "2.0", "id": own_id(), "method": method, "params": params });
@@ -249,9 +270,19 @@ impl<'a> Members<'a> {
             context.is_for_legacy_client = !self.client.is_modern;
             headers::make_modern(&mut context.headers, method);
             request = bridge::modern_request(&request, self.client.capabilities.clone(), None);
+            let access = self.worker.access(&context.caller, &context.view.bounds)?;
+            let shared = ConnectionOwner::Grant(self.token(), &self.client.capabilities);
+            self.worker
+                .shared
+                .sessions
+                .note_lister(shared, self.client.lister(), &access);
         }
-        let reply = self.send(context, Request::Message(request.into())).await;
-        Some(messages(reply, self.context))
+        Some((context, request))
+    }
+
+    /// The client's token, by which its shared connections are found.
+    pub fn token(&self) -> &'a [u8] {
+        headers::bearer(&self.context.headers).unwrap_or_default()
     }
 
     /// Takes a request the ordinary way, with a context from [`Self::context_at`]. Whoever calls this bounds how many are under way.

@@ -10,7 +10,7 @@ use crate::{
     base::{tasks::spawn_local, view::Binding},
     gateway::{
         call::Request,
-        request::{context::RequestContext, state::Worker},
+        request::{context::RequestContext, headers, state::Worker},
         send::pass,
     },
     servers::{
@@ -23,7 +23,7 @@ use crate::{
     },
 };
 use bytes::Bytes;
-use futures_util::future::join_all;
+use futures_util::future::{OptionFuture, join_all};
 use proto::{
     mcp::{self, bridge::LogLevel},
     scan::{self, Envelope, Object},
@@ -56,7 +56,7 @@ pub async fn hear(members: &Members<'_>, message: &Envelope<'_>) -> bool {
             let server = message.param("server").and_then(|server| server.as_str());
             if let Some(binding) = server.and_then(|server| members.get(&server)) {
                 look_for_own(members, binding).await;
-                until_followed(members, binding).await;
+                move_to_own(members, binding).await;
             }
         }
         RELAYED => {
@@ -106,7 +106,7 @@ pub async fn prepare(
     };
     tokio::join!(
         tell_nodes(&members, &connected),
-        until_followed(&members, binding),
+        move_to_own(&members, binding),
         level
     );
 }
@@ -156,17 +156,17 @@ fn keep_for_stream(members: &Members<'_>, message: &[u8]) -> bool {
     members.client.session.as_ref().is_some_and(keep)
 }
 
-async fn until_followed(members: &Members<'_>, binding: &Binding) {
+/// Leaves the shared connection, and waits until the session's stream hears its own.
+async fn move_to_own(members: &Members<'_>, binding: &Binding) {
     if let Some(session) = members.own(binding)
         && let Some(context) = members.context_at(&binding.server.name)
         && let Some(access) = members.worker.access(&context.caller, &context.view.bounds)
     {
-        members
-            .worker
-            .shared
-            .sessions
-            .until_followed(session, &access)
-            .await;
+        let sessions = &members.worker.shared.sessions;
+        if let Some(ending) = sessions.leave_listing(session, members.token(), &access) {
+            spawn_local(ending);
+        }
+        sessions.until_followed(session, &access).await;
     }
 }
 
@@ -319,17 +319,16 @@ async fn end_here(members: &Members<'_>, is_first: bool) {
         return;
     };
     let ending = members.bindings().filter_map(|binding| {
-        let session = members.own(binding)?.clone();
+        let session = session.clone();
         let worker = members.worker.clone();
         let context = members.context_at(&binding.server.name)?;
         // In a task of its own it goes on if the client, or the node that has told this one, stops waiting.
         Some(spawn_local(async move {
             if let Some(access) = worker.access(&context.caller, &context.view.bounds) {
-                worker
-                    .shared
-                    .sessions
-                    .end_own(&session, &access, is_first)
-                    .await;
+                let sessions = &worker.shared.sessions;
+                let token = headers::bearer(&context.headers).unwrap_or_default();
+                let leaving = OptionFuture::from(sessions.leave_listing(&session, token, &access));
+                tokio::join!(leaving, sessions.end_own(&session, &access, is_first));
             }
         }))
     });

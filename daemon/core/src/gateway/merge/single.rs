@@ -19,7 +19,7 @@ use crate::{
         route::ClientProtocol,
     },
     net::http_io::Response,
-    servers::sessions::{ConnectionOwner, Session},
+    servers::sessions::Session,
 };
 use bytes::{Buf, Bytes, BytesMut};
 use http::Method;
@@ -149,13 +149,15 @@ impl FirstCall {
             return Err(error::SESSION_UNKNOWN.reply(message.request_id()));
         }
         let next = call::decide(worker, context, message, body, protocol, recorder).await;
-        // The session may have been deleted while its process started.
-        if sessions.has_ended(&self.session)
-            && let Some(access) = worker.access(&context.caller, &context.view.bounds)
-        {
-            let owner = ConnectionOwner::Member(&self.session, &[]);
-            sessions.end(owner, &access).await;
-            return next;
+        if let Some(access) = worker.access(&context.caller, &context.view.bounds) {
+            // The session may have been deleted while its process started.
+            if sessions.has_ended(&self.session) {
+                sessions.end_own(&self.session, &access, true).await;
+                return next;
+            }
+            if !matches!(next, Ok(NextStep::Forward(_))) {
+                sessions.note_unsent_call(&self.session, &access);
+            }
         }
         // Whatever is decided about this request, the next one finds the connection as the session needs it.
         session::prepare(

@@ -25,7 +25,7 @@ use crate::{
         metrics::Metrics,
         permit::{Permit, Permits, PermitsBy, SpreadPermits, SpreadPermitsBy},
         seal::Sealer,
-        tasks::spawn,
+        tasks::{spawn, spawn_local},
         view::{ActiveView, Grant, Person, View},
     },
     rules::{
@@ -35,7 +35,7 @@ use crate::{
     servers::{
         catalog::{Catalog, Listings},
         sessions::{Access, Holder, Sessions},
-        upstream::{Upstreams, bridge::WaitingCalls, stdio},
+        upstream::{Context, Upstreams, bridge::WaitingCalls, stdio},
     },
     spans::Spans,
     state::{
@@ -327,6 +327,25 @@ impl Worker {
         let revision = self.shared.views.revision();
         self.callers.sweep(revision, at_ms);
         self.shared.own_copies.sweep(revision);
+        if let Some(ending) = self.end_abandoned() {
+            spawn_local(ending);
+        }
+    }
+
+    /// Ends the sessions at servers that only this node knows, before it stops.
+    pub async fn end_listings(&self) {
+        self.shared.sessions.abandon_listings();
+        if let Some(ending) = self.end_abandoned() {
+            ending.await;
+        }
+    }
+
+    fn end_abandoned(&self) -> Option<impl Future<Output = ()> + use<>> {
+        self.shared.sessions.end_abandoned(Context {
+            upstreams: self.upstreams.clone(),
+            bounds: self.shared.views.load()?.bounds.clone(),
+            share: None,
+        })
     }
 
     /// `None`: the caller has chosen no server.
@@ -334,6 +353,7 @@ impl Worker {
         let (server, profile) = caller.upstream.as_ref()?;
         Some(Access {
             grant: &caller.grant.id,
+            session_owner: caller.owner(),
             server,
             profile,
             share: &caller.bytes,
@@ -341,6 +361,7 @@ impl Worker {
             bounds,
             is_listing: false,
             is_listening: false,
+            calls_tool: false,
             is_for_modern_client: false,
             began_ns: None,
             last_key: &caller.recent.slot_key,

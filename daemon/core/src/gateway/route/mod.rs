@@ -458,6 +458,9 @@ async fn find(
     access.began_ns = Some(context.began_ns);
     let capabilities = protocol.capabilities(message);
     let owner = protocol.owner(context, &capabilities);
+    // At a server's own path, nothing would tell a session's slot that its call was not sent.
+    access.calls_tool = message.is_some_and(|message| message.method == "tools/call")
+        && (context.caller.is_member || owner.is_shared(&access) || access.holds_sessions());
     access.is_listening |= message.is_none() && sessions.has_made_room(owner, &access);
     let looking = async {
         // A response or a notification is about the session that was lost, and would mean something else in a new one.

@@ -219,7 +219,9 @@ async fn send(
 ) -> Result<Reply, Failure> {
     let worker = &decision.worker;
     let bounds = decision.bounds.arc();
-    if let Some(slot) = exchange.resources.first_call.take()
+    let first_call = &mut exchange.resources.first_call;
+    let first_in = first_call.take_if(|slot| slot.begin_presumed_call());
+    if let Some(slot) = first_call.take()
         && !rarely(|| {
             worker
                 .shared
@@ -247,10 +249,11 @@ async fn send(
         return Err(Failure::Cancelled);
     }
     let upstreams = &worker.upstreams;
+    let user = (&decision.caller.bytes).into();
     let (connection, reply) = match exchange.resources.outgoing.take() {
         Some(Outgoing::Call(connection, call)) => {
             let reply = connection
-                .call(upstreams, call, bounds, may_have_arrived)
+                .call_for(user, upstreams, call, bounds, may_have_arrived)
                 .await?;
             (connection, reply)
         }
@@ -258,7 +261,7 @@ async fn send(
             rarely(|| async {
                 let connection = affinity::restore(decision, connection, &call).await;
                 let reply = connection
-                    .call(upstreams, call, bounds, may_have_arrived)
+                    .call_for(user, upstreams, call, bounds, may_have_arrived)
                     .await?;
                 Ok::<_, Error>((connection, reply))
             })
@@ -277,6 +280,9 @@ async fn send(
         || decision.session.is_none() && decision.id.is_some() && may_be_sse(status))
         && rarely(|| is_mismatch(decision, &connection, &reply)).await
     {
+        if let Some(slot) = first_in {
+            slot.undo_presumed_call();
+        }
         return Err(Failure::Mismatch);
     }
     if connection.without_affinity().is_some() {

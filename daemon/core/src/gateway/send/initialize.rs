@@ -155,7 +155,13 @@ async fn at_server(
         .map_err(|unavailable| Failure::of(unavailable, id))?;
     let reply = opening
         .connection
-        .call(access.upstreams, call, access.bounds, &mut false)
+        .call_for(
+            access.share.into(),
+            access.upstreams,
+            call,
+            access.bounds,
+            &mut false,
+        )
         .await?;
     if reply.status != StatusCode::OK {
         return Ok(reply);
@@ -170,6 +176,7 @@ async fn at_server(
         return Err(Error::broken("its response to initialize cannot be read").into());
     };
     if read.kind == Kind::Result {
+        access.profile.watches.note_initialized(&response);
         session.version = mcp::session_version(read.result_version().as_deref());
         shared.sessions.keep(opening, session, access).await;
     }

@@ -87,13 +87,16 @@ pub(super) enum Usage {
     Used,
     /// There was one, and the agent has not been told.
     Restarted,
+    /// The ledger says `Used`, but this node knows that nobody would lose anything: the first call
+    /// is still to be sent, or the last caller is long gone.
+    Presumed,
 }
 
 impl Usage {
     /// What it is once the server has forgotten everything.
     pub(super) fn after_loss(self) -> Self {
         match self {
-            Self::Unused => Self::Unused,
+            Self::Unused | Self::Presumed => Self::Unused,
             Self::Used | Self::Restarted => Self::Restarted,
         }
     }
@@ -256,13 +259,14 @@ impl Located {
     }
 
     pub(super) fn encode(&self) -> Arc<[u8]> {
-        [
-            &self.stamp[..],
-            &[self.usage as u8],
-            &self.location.encode(),
-        ]
-        .concat()
-        .into()
+        let usage = match self.usage {
+            Usage::Unused => 0,
+            Usage::Used | Usage::Presumed => 1,
+            Usage::Restarted => 2,
+        };
+        [&self.stamp[..], &[usage], &self.location.encode()]
+            .concat()
+            .into()
     }
 
     pub(super) fn decode(bytes: &[u8]) -> Option<Self> {

@@ -3,10 +3,11 @@
 //! path has. One more slot, under the session's own key, has what concerns all servers: its log level, and its end.
 
 use super::{
-    Access, ConnectionOwner, ServerLink, Session, Sessions, hash,
+    Access, ConnectionOwner, Session, Sessions, hash,
     id::{Located, Location, Usage},
+    life::Phase,
     location_key,
-    slot::{HeldConnection, Presence, Slot, SlotState},
+    slot::{Presence, Slot, SlotState, is_end_recorded},
 };
 use crate::{
     base::permit::Permit,
@@ -14,7 +15,7 @@ use crate::{
 };
 use proto::{
     id::{GrantId, ServerName},
-    mcp::{Era, LEGACY, bridge::LogLevel},
+    mcp::{LEGACY, bridge::LogLevel},
 };
 use std::{cell::Cell, sync::Arc, time::Duration};
 use tokio::{
@@ -22,9 +23,6 @@ use tokio::{
     time::{sleep, timeout},
 };
 
-/// How often, and after which pause, a shared connection is looked at whose lists are still under way.
-const ADOPTION_TRIES: usize = 20;
-const ADOPTION_PAUSE: Duration = Duration::from_millis(50);
 /// How long a first call waits for the server's own stream, on which it may be asked something, and how often it looks.
 const STREAM_WAIT: Duration = Duration::from_millis(800);
 const STREAM_POLL: Duration = Duration::from_millis(2);
@@ -60,7 +58,8 @@ impl Sessions {
     /// Whether a request of the session may give it a connection of its own to this server, which it lacks now.
     pub fn may_connect(&self, session: &Session, access: &Access<'_>) -> bool {
         let owner = ConnectionOwner::Member(session, &[]);
-        let lacks_one = |state: &SlotState| state.located.is_none() || state.has_made_room;
+        let lacks_one =
+            |state: &SlotState| matches!(state.phase(), Phase::Vacant | Phase::Displaced);
         !owner.is_shared(access)
             && self
                 .slots
@@ -91,14 +90,14 @@ impl Sessions {
     pub fn keep_open(&self, session: &Session, server: &str) -> Option<Permit> {
         let slot = self.slots.get(&key(session, server))?;
         let mut state = slot.state();
-        state.presence = Presence::Listens;
+        state.note_listener();
         slot.streams.try_take(usize::MAX)
     }
 
     /// Notes that a stream on this node has got the server's reply to its GET.
     pub fn note_followed(&self, session: &Session, server: &str) {
         if let Some(slot) = self.slots.get(&key(session, server)) {
-            slot.state().is_followed = true;
+            slot.state().presence = Presence::Follows;
         }
     }
 
@@ -107,15 +106,11 @@ impl Sessions {
     pub async fn until_followed(&self, session: &Session, access: &Access<'_>) {
         let key = ConnectionOwner::Member(session, &[]).key(access);
         let is_awaited = || {
-            let has_stream = self
-                .listeners
-                .get(&session.key)
-                .is_some_and(|streams| !streams.is_closed());
-            has_stream
+            self.has_stream(session.key)
                 && self
                     .slots
                     .get(&key)
-                    .is_some_and(|slot| !slot.state().is_followed)
+                    .is_some_and(|slot| slot.state().presence != Presence::Follows)
         };
         let waiting = async {
             while is_awaited() {
@@ -123,6 +118,13 @@ impl Sessions {
             }
         };
         let _ = timeout(STREAM_WAIT, waiting).await;
+    }
+
+    /// Whether the session with this key has a stream on this node.
+    pub(super) fn has_stream(&self, key: u64) -> bool {
+        self.listeners
+            .get(&key)
+            .is_some_and(|streams| !streams.is_closed())
     }
 
     /// Returns whether the session has a stream on this node.
@@ -133,75 +135,26 @@ impl Sessions {
 
     /// Notes that a slot has got its connection.
     pub(super) fn connected(&self, slot: &Slot, session: &Session) {
-        let mut state = slot.state();
-        state.is_followed &= !std::mem::take(&mut state.has_made_room);
-        drop(state);
         // At a server's own path the client opens its next stream itself, and until then it must not count as gone.
         if self.tell_streams(session) && slot.key.id != session.key {
             // The client may leave before its stream has moved to this connection.
-            slot.state().presence = Presence::Listens;
+            slot.state().note_listener();
         }
     }
 
-    /// Takes the process that the grant shares, if it has only listed. So a single client has a single process, as without a
-    /// gateway: some servers lock a file or a port when they start.
-    pub(super) async fn adopt(
-        &self,
-        session: &Session,
-        token: &[u8],
-        access: &Access<'_>,
-    ) -> Option<HeldConnection> {
-        if !access.holds_sessions() {
-            return None;
+    /// Notes that the call for which a session was recorded as used is not sent now. Other nodes
+    /// will call without saying so, and this one must therefore go by the record too.
+    pub(crate) fn note_unsent_call(&self, session: &Session, access: &Access<'_>) {
+        if self.peers.are_possible()
+            && !access.holds_sessions()
+            && let Some(slot) = self.slots.get(&key(session, access.server.scope()))
+        {
+            slot.state().replace_usage(Usage::Presumed, Usage::Used);
         }
-        let shared = ConnectionOwner::Grant(token, &session.capabilities);
-        // A process that hangs at its start must not keep the session from starting its own.
-        let taking = timeout(
-            access.bounds.list_wait,
-            self.take_unused(shared.key(access)),
-        );
-        let (held, era) = taking.await.ok()??;
-        // That process was told that its client has no roots, and will not ask again.
-        let lacks_roots = access.server.roots && session.capabilities.answers("roots/list");
-        if era == Era::Legacy && !lacks_roots {
-            return Some(held);
-        }
-        let connection = held.link.connection().clone();
-        drop(held);
-        connection.make_room().await;
-        None
-    }
-
-    /// Returns the connection of this slot, and the era that is spoken on it.
-    async fn take_unused(&self, key: u64) -> Option<(HeldConnection, Era)> {
-        let slot = self.slots.get(&key)?.clone();
-        let _turn = self.turn_unless_stuck(&slot).await?;
-        for _ in 0..ADOPTION_TRIES {
-            {
-                let mut state = slot.state();
-                let is_unused = state.usage() == Usage::Unused && !slot.is_local;
-                let held = state.held.as_mut().filter(|held| {
-                    is_unused && !held.link.has_ended() && !held.link.is_retired()
-                })?;
-                let ServerLink::Bridge(bridge) = &held.link else {
-                    return None;
-                };
-                if !bridge.client.connection.is_held() {
-                    return None;
-                }
-                if slot.calls.in_use() == 0 {
-                    let era = bridge.client.era();
-                    held.link = ServerLink::Direct(bridge.hand_over()?);
-                    return Some((state.held.take()?, era));
-                }
-            }
-            sleep(ADOPTION_PAUSE).await;
-        }
-        None
     }
 
     /// Ends the session's own connection to a server, unless another node holds it. `tells_server`: this is the one node that
-    /// ends a session at an HTTP server.
+    /// ends a session at an HTTP server. The ledger needs only [`Self::note_end`].
     pub async fn end_own(&self, session: &Session, access: &Access<'_>, tells_server: bool) {
         let owner = ConnectionOwner::Member(session, &[]);
         let slot = self.slots.get(&key(session, access.server.scope()));
@@ -211,15 +164,16 @@ impl Sessions {
         else {
             return;
         };
+        let turn = slot.turn.lock().await;
         let location = slot.state().location().cloned();
         let (version, id) = match location {
-            Some(Location::Negotiated(_, version, id)) if tells_server => (version, id),
-            Some(Location::Negotiated(..)) => return slot.state().set(Located::ended()),
+            Some(Location::Negotiated(_, version, id)) => (version, id.filter(|_| tells_server)),
             Some(Location::Node(node, id)) if node == self.peers.own() => (LEGACY[0], id),
             Some(Location::Node(..) | Location::Server(_) | Location::Ledger | Location::Ended)
             | None => return,
         };
-        self.end(owner, access).await;
+        self.close(&slot).await;
+        drop(turn);
         if let Some(connection) = id.and_then(|id| Connection::direct(access.server, Some(id))) {
             let client = Client::new(connection, version, access.server);
             client.close(&access.context()).await;
@@ -287,9 +241,7 @@ impl Sessions {
         owner: &GrantId,
         endpoint: &ServerName,
     ) -> bool {
-        let recorded = self.peers.location(location_key(owner, session.key)).await;
-        let located = recorded.and_then(|recorded| Located::decode(&recorded));
-        if located.is_some_and(|located| located.location == Location::Ended) {
+        if is_end_recorded(location_key(owner, session.key), &self.peers).await {
             self.note_end(session, owner, endpoint, None).await;
         }
         self.has_ended(session)

@@ -9,18 +9,23 @@ mod detached;
 mod find;
 mod forgotten;
 mod id;
+mod life;
+mod listing;
 mod members;
 mod moved;
+mod open;
 mod renewal;
 mod requests;
 mod retired;
 mod room;
+mod settings;
 mod slot;
 
 pub use claims::Claims;
 pub(crate) use detached::{CutStanding, Registration};
 pub use find::{ServerRoute, Whereabouts};
 pub use id::{Holder, Location, Session, SessionName, Ticket};
+pub(crate) use listing::Lister;
 pub use members::LastKey;
 pub use requests::{RequestIds, RequestInFlight};
 pub use retired::RunningProcess;
@@ -49,7 +54,7 @@ use proto::{
     mcp::Capabilities,
 };
 use room::{ConnectionCost, Occupancy};
-use slot::{RoomPermits, SlotState};
+use slot::{HeldConnection, RoomPermits, SlotState};
 use std::{collections::HashMap, sync::Arc, time::Instant};
 use tokio::sync::watch;
 
@@ -61,6 +66,8 @@ const DORMANT_GRANT_MAX: usize = 1_024;
 /// A grant at a server, with what is needed to connect there.
 pub struct Access<'a> {
     pub grant: &'a GrantId,
+    /// For whom the ids of its sessions are sealed: the grant, or a person.
+    pub session_owner: &'a GrantId,
     pub server: &'a Arc<Server>,
     pub profile: &'a Profile,
     pub share: &'a ByteShare,
@@ -70,6 +77,8 @@ pub struct Access<'a> {
     pub is_listing: bool,
     /// It is only for changes. The gateway sends such a request again by itself, so it is worth nobody's connection.
     pub is_listening: bool,
+    /// It calls a tool, so a session that is opened for it can be recorded as used.
+    pub calls_tool: bool,
     /// The request is a Modern client's, or is made in the name of one.
     pub is_for_modern_client: bool,
     /// When the client's request arrived, nanoseconds of the boot clock; `None`: just now. `bounds.session_wait` counts from then.
@@ -163,6 +172,13 @@ impl<'a> ConnectionOwner<'a> {
         }
     }
 
+    fn session(self) -> Option<&'a Session> {
+        match self {
+            Self::Session(session) | Self::Member(session, _) => Some(session),
+            Self::Grant(..) => None,
+        }
+    }
+
     fn location(self) -> Option<&'a Location> {
         match self {
             Self::Session(session) => session.location.as_ref(),
@@ -217,6 +233,7 @@ pub struct Sessions {
     pub detached: detached::DetachedCalls,
     following: forgotten::FollowingProcess,
     moved: moved::MovedSessions,
+    abandoned: listing::AbandonedSessions,
     claim_turns: Arc<claims::Turns>,
     peers: Arc<Peers>,
     slots: DashMap<u64, Arc<Slot>, RandomState>,
@@ -235,6 +252,7 @@ impl Sessions {
             detached: Default::default(),
             following: Default::default(),
             moved: Default::default(),
+            abandoned: Default::default(),
             claim_turns: Arc::default(),
             peers,
             slots: DashMap::default(),
@@ -283,9 +301,15 @@ impl Sessions {
                 }
                 ConnectionOwner::Grant(..) => SessionName(hash(&[&id.to_le_bytes()])),
             };
-            let mut state = SlotState::new(owner.location().cloned());
-            state.is_doubtful = self.moved.may_have(owner, access);
+            let location = owner.location().cloned();
+            let member = owner.session().filter(|_| location.is_none());
+            let state = if self.moved.may_have(owner, access) {
+                SlotState::doubtful(location)
+            } else {
+                SlotState::new(location)
+            };
             Slot {
+                end_key: member.map(|session| location_key(access.session_owner, session.key)),
                 grant: (id != hash(&[access.server.name.as_bytes()])).then(|| access.grant.clone()),
                 is_shared: owner.is_shared(access),
                 is_local: owner.is_shared(access) && access.is_stateless(),
@@ -345,12 +369,13 @@ impl Sessions {
             let slot = slot();
             let mut state = slot.state();
             state.set(Located::new(location, Usage::Unused));
-            state.held = Some(find::held(
-                ServerLink::Direct(opening.connection),
-                room,
-                access,
-                None,
-            ));
+            state.held = Some(HeldConnection {
+                link: ServerLink::Direct(opening.connection),
+                server: access.server.clone(),
+                generation: None,
+                unrecorded: None,
+                _room: room,
+            });
         } else if !location.fits_id() {
             let located = Located::new(location, Usage::Used);
             slot()
@@ -363,18 +388,29 @@ impl Sessions {
     pub async fn end(&self, owner: ConnectionOwner<'_>, access: &Access<'_>) {
         let (slot, life) = (self.slot(owner, access), access.bounds.session_life);
         let _turn = slot.turn.lock().await;
-        let held = slot.state().held.take();
-        slot.state().retired.clear();
-        let connection = held.map(|held| held.link.connection().clone());
-        let ended = Located::ended();
-        if !slot.write(ended.clone(), &self.peers, life).await {
-            slot.write(ended, &self.peers, life).await;
-        }
+        let recording = async {
+            if !slot.write(Located::ended(), &self.peers, life).await {
+                slot.write(Located::ended(), &self.peers, life).await;
+            }
+        };
+        futures_util::future::join(self.close(&slot), recording).await;
+    }
+
+    /// Ends a session on this node, and waits for its process.
+    async fn close(&self, slot: &Slot) {
+        let connection = {
+            let mut state = slot.state();
+            let connection = state
+                .held
+                .as_ref()
+                .map(|held| held.link.connection().clone());
+            state.release();
+            state.set_unrecorded(Located::ended());
+            connection
+        };
         if let Some(connection) = connection.filter(Connection::is_held) {
             // A client that begins a session for each call leaves nothing behind.
-            self.occupancy
-                .opened
-                .take_back(&(slot.grant.clone(), slot.server.clone()));
+            self.occupancy.discount(slot);
             connection.make_room().await;
         }
     }
@@ -385,18 +421,21 @@ impl Sessions {
         let mut dormant = HashMap::<u64, Vec<(Instant, u64)>, RandomState>::default();
         self.slots.retain(|id, slot| {
             let mut state = slot.state();
-            if slot.in_flight() > 0 {
+            if slot.in_flight() > 0 || self.has_listening_lister(&state) {
                 state.used = now;
             }
             slot.left_at(&mut state);
+ slot.save_settings(&mut state, &self.peers);
+ if slot.in_flight() == 0 { drop(self.take_if_left(slot, &mut state)); }
             let idle = now.saturating_duration_since(state.used);
             if slot.is_shared
                 && idle >= view.bounds.session_idle
-                && let Some(located) = &mut state.located
-                && matches!(located.location, Location::Node(node, _) if node == self.peers.own())
+                && matches!(state.location(), Some(Location::Node(node, _)) if *node == self.peers.own())
             {
                 // Whoever comes after this long is taken for a new client, which has nothing to lose.
-                located.usage = Usage::Unused;
+                state.replace_usage(Usage::Used, Usage::Presumed);
+ state.listers = listing::Listers::Unknown;
+ state.replace_usage(Usage::Restarted, Usage::Unused);
             }
             if state.holds_any() {
                 let is_allowed = (slot.grant.iter()).all(|grant| has_access(grant, &slot.server));
@@ -494,6 +533,7 @@ mod tests {
             state.used = used;
             let slot = Slot {
                 key: LocationKey { owner, id },
+                end_key: None,
                 name: SessionName(id),
                 grant: None,
                 server: ServerName::new("s"),

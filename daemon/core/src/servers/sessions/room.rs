@@ -8,7 +8,8 @@
 use super::{
     Access, Account, Sessions, Unavailable,
     id::Usage,
-    slot::{HeldConnection, Presence, RoomPermits, Slot, SlotState},
+    life::Event,
+    slot::{HeldConnection, Interest, Presence, RoomPermits, Slot, SlotState},
 };
 use crate::{
     base::{
@@ -65,7 +66,7 @@ pub(super) enum ConnectionCost {
 pub(super) struct Occupancy {
     pub(super) held: Permits,
     held_by: PermitsBy<Account>,
-    pub(super) opened: Attempts<Account>,
+    opened: Attempts<Account>,
     /// New sessions that have counters of their own.
     counted: Attempts<Account>,
     /// Requests that wait for room, or for a turn to list.
@@ -85,6 +86,12 @@ impl Occupancy {
         self.list_turns
             .retain(|_, turns| Arc::strong_count(turns) > 1);
         self.crowded.clear();
+    }
+
+    /// Takes a connection out of the count of new ones, because nothing of it is left on this node.
+    pub(super) fn discount(&self, slot: &Slot) {
+        self.opened
+            .take_back(&(slot.grant.clone(), slot.server.clone()));
     }
 
     /// One attempt, which closes nothing and waits for no room.
@@ -394,7 +401,8 @@ async fn end_unless_back(slot: Arc<Slot>, left_at: Instant) {
 /// Whether no client loses anything with this connection. Those who listen on it are told of its end, and listen again when
 /// there is room to spare. Only a session's own subscriptions would not come back.
 fn is_spare(slot: &Slot, state: &SlotState, held: &HeldConnection) -> bool {
-    let awaits_updates = state.has_subscribed && !slot.is_shared && slot.streams.in_use() > 0;
+    let awaits_updates =
+        state.interest == Interest::Resources && !slot.is_shared && slot.streams.in_use() > 0;
     let is_unused = state.usage() != Usage::Used && !awaits_updates;
     slot.calls.in_use() == 0 && (is_unused || held.link.has_ended())
 }
@@ -426,7 +434,7 @@ fn close_if(
         .filter(|held| may_go(slot, &state, held))?;
     let connection = held.link.connection().clone();
     state.held = None;
-    state.has_made_room = true;
+    state.note(Event::MadeRoom);
     state.presence = Presence::Unknown;
     Some(connection)
 }

@@ -1,6 +1,11 @@
 //! What this node knows and holds of one session or shared connection, and how it agrees with the ledger.
 
-use super::id::{Located, Location, SessionName, Usage};
+use super::{
+    id::{Located, Location, SessionName, Usage},
+    life::{Event, Phase},
+    listing::{Listers, UnrecordedSession},
+    renewal::KnownSettings,
+};
 use crate::{
     base::{
         clock,
@@ -64,7 +69,14 @@ pub(super) struct HeldConnection {
     pub(super) server: Arc<Server>,
     /// `None`: the client has opened it with its own `initialize`.
     pub(super) generation: Option<Generation>,
+    pub(super) unrecorded: Option<Box<UnrecordedSession>>,
     pub(super) _room: RoomPermits,
+}
+
+impl HeldConnection {
+    pub(super) fn takes_calls(&self) -> bool {
+        !self.link.has_ended() && !self.link.is_retired()
+    }
 }
 
 /// A place among the sessions of the node, and one among those of the grant at the server.
@@ -81,6 +93,8 @@ impl Drop for HeldConnection {
 
 pub struct Slot {
     pub(super) key: LocationKey,
+    /// At an endpoint for several servers, where the ledger has the end of the client's session.
+    pub(super) end_key: Option<LocationKey>,
     pub(super) name: SessionName,
     /// `None`: it is for all grants on this node.
     pub(super) grant: Option<GrantId>,
@@ -101,16 +115,22 @@ pub struct Slot {
 pub(super) enum Presence {
     Unknown,
     Listens,
+    /// It listens, and its stream on this node has asked the server for the server's own.
+    Follows,
     /// When its stream was first missed.
     LeftAt(Instant),
 }
 
+/// What a client's stream would miss if the connection were closed.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Interest {
+    Lists,
+    Resources,
+}
+
 pub(super) struct SlotState {
+    phase: Phase,
     pub(super) located: Option<Located>,
-    /// Nothing is at that location any more.
-    pub(super) is_lost: bool,
-    /// Another node may have renewed it, so the ledger is asked before it is used.
-    pub(super) is_doubtful: bool,
     pub(super) held: Option<HeldConnection>,
     /// Earlier connections whose calls are still running.
     pub(super) retired: Vec<HeldConnection>,
@@ -123,30 +143,22 @@ pub(super) struct SlotState {
     /// Messages of servers that wait for the stream of a session at an endpoint for several.
     pub(super) for_stream: Vec<Vec<u8>>,
     pub(super) log_level: Option<LogLevel>,
-    /// The URIs that a renewed session subscribes to again.
-    pub(super) subscriptions: Vec<String>,
-    /// It was renewed, and no stream has told its client yet.
-    pub(super) is_renewed: bool,
-    /// Whether its server may offer each list of `LIST_CHANGES`.
-    pub(super) has_lists: [bool; 3],
-    /// A stream of its session on this node has asked the server for its own stream.
-    pub(super) is_followed: bool,
-    /// Its client has subscribed to a resource.
-    pub(super) has_subscribed: bool,
-    /// Its connection was closed for another one, and it has had none since.
-    pub(super) has_made_room: bool,
-    /// It has ended because its server has come to speak only the Modern era.
-    pub(super) has_outlived_era: bool,
+    pub(super) settings: Option<Box<KnownSettings>>,
+    pub(super) interest: Interest,
+    pub(super) listers: Listers,
+    /// Which lists of `LIST_CHANGES` its server may offer.
+    pub(super) offered_lists: [bool; 3],
+    /// Those that may have changed with a renewal, until a stream has told the client.
+    pub(super) unannounced_lists: [bool; 3],
 }
 
 impl SlotState {
     /// With the location that the client's id names.
     pub(super) fn new(location: Option<Location>) -> Self {
         Self {
+            phase: location.as_ref().map_or(Phase::Vacant, |_| Phase::Open),
             confirm_at: location.as_ref().map(|_| clock::instant() + CONFIRM_EVERY),
             located: location.map(|location| Located::new(location, Usage::Used)),
-            is_lost: false,
-            is_doubtful: false,
             held: None,
             retired: Vec::new(),
             recorded: None,
@@ -154,14 +166,55 @@ impl SlotState {
             presence: Presence::Unknown,
             for_stream: Vec::new(),
             log_level: None,
-            subscriptions: Vec::new(),
-            is_renewed: false,
-            has_lists: [true; 3],
-            is_followed: false,
-            has_subscribed: false,
-            has_made_room: false,
-            has_outlived_era: false,
+            settings: None,
+            interest: Interest::Lists,
+            listers: Listers::Unknown,
+            offered_lists: [true; 3],
+            unannounced_lists: [false; 3],
         }
+    }
+
+    /// With a location that may be out of date.
+    pub(super) fn doubtful(location: Option<Location>) -> Self {
+        Self {
+            phase: Phase::Doubtful,
+            ..Self::new(location)
+        }
+    }
+
+    pub(super) fn phase(&self) -> Phase {
+        self.phase
+    }
+
+    pub(super) fn note(&mut self, event: Event) {
+        // A stream that has asked while there was no connection does not hear the new one.
+        if (self.phase, event, self.presence)
+            == (Phase::Displaced, Event::Opened, Presence::Follows)
+        {
+            self.presence = Presence::Listens;
+        }
+        self.phase = self.phase.after(event);
+    }
+
+    pub(super) fn note_listener(&mut self) {
+        if self.presence != Presence::Follows {
+            self.presence = Presence::Listens;
+        }
+    }
+
+    /// Completes an opening. A client's own session at an HTTP server holds nothing here.
+    pub(super) fn hold(&mut self, held: Option<HeldConnection>, event: Event) {
+        self.note(event);
+        self.held = held;
+    }
+
+    /// Changes the usage on this node alone, and returns whether it was `from`.
+    pub(super) fn replace_usage(&mut self, from: Usage, to: Usage) -> bool {
+        let located = self
+            .located
+            .as_mut()
+            .filter(|located| located.usage == from);
+        located.map(|located| located.usage = to).is_some()
     }
 
     pub(super) fn holds_any(&self) -> bool {
@@ -187,11 +240,26 @@ impl SlotState {
     }
 
     pub(super) fn set(&mut self, located: Located) {
-        self.is_doubtful = false;
-        if self.location() != Some(&located.location) {
-            (self.is_lost, self.held) = (false, None);
+        let is_elsewhere = self.location() != Some(&located.location);
+        let event = if located.location == Location::Ended {
+            Event::Deleted
+        } else {
+            Event::Opened
+        };
+        if is_elsewhere {
+            if event == Event::Opened && self.phase.is_final() {
+                return;
+            }
+            self.hold(None, event);
         }
+        self.note(Event::Checked);
         self.located = Some(located);
+    }
+
+    /// Sets a location that no other node needs.
+    pub(super) fn set_unrecorded(&mut self, located: Located) {
+        self.set(located);
+        self.confirm_at = None;
     }
 
     /// Takes over what the ledger has, if that is news. A change that it never received stays.
@@ -199,8 +267,9 @@ impl SlotState {
         if self.recorded.as_ref() != Some(&recorded)
             && let Some(located) = Located::decode(&recorded)
         {
-            // A node that was gone may have written this.
-            self.is_lost &= !matches!(located.location, Location::Node(..));
+            if matches!(located.location, Location::Node(..)) {
+                self.note(Event::NodeHeard);
+            }
             self.set(located);
         }
         self.recorded = Some(recorded);
@@ -213,6 +282,7 @@ impl Slot {
     pub(super) fn new(id: u64, name: SessionName, grant: &GrantId, server: &ServerName) -> Self {
         Self {
             key: super::location_key(grant, id),
+            end_key: None,
             name,
             grant: Some(grant.clone()),
             server: server.clone(),
@@ -236,12 +306,13 @@ impl Slot {
 
     /// Since when its client is gone, as far as that can be told.
     pub(super) fn left_at(&self, state: &mut SlotState) -> Option<Instant> {
-        if state.presence == Presence::Listens && self.in_flight() == 0 {
+        if matches!(state.presence, Presence::Listens | Presence::Follows) && self.in_flight() == 0
+        {
             state.presence = Presence::LeftAt(clock::instant());
         }
         match state.presence {
             Presence::LeftAt(at) if !self.is_shared => Some(at),
-            Presence::Unknown | Presence::Listens | Presence::LeftAt(_) => None,
+            Presence::Unknown | Presence::Listens | Presence::Follows | Presence::LeftAt(_) => None,
         }
     }
 
@@ -250,8 +321,12 @@ impl Slot {
             return;
         }
         let reply = peers.try_location(self.key).await;
+        if matches!(reply, Some(Some(_))) && self.read_end(peers).await {
+            return;
+        }
         let mut state = self.state();
-        let was_doubtful = std::mem::take(&mut state.is_doubtful);
+        let was_doubtful = state.phase == Phase::Doubtful;
+        state.note(Event::Checked);
         match reply {
             Some(Some(recorded)) => state.adopt(recorded),
             // The session is still where its id says, so the ledger need not hear of it.
@@ -259,6 +334,29 @@ impl Slot {
             None if was_doubtful => state.confirm_at = Some(clock::instant() + CONFIRM_SOON),
             Some(None) | None => {}
         }
+    }
+
+    /// Returns whether the client has ended its session at an endpoint for several servers. One
+    /// record says so for all of them, and their locations stay in the ledger until they expire.
+    async fn read_end(&self, peers: &Peers) -> bool {
+        let has_ended = match self.end_key {
+            Some(key) => is_end_recorded(key, peers).await,
+            None => false,
+        };
+        if has_ended {
+            self.state().set_unrecorded(Located::ended());
+        }
+        has_ended
+    }
+
+    /// Notes a first call of a tool that the ledger has recorded in advance. `false`: it has not.
+    pub(crate) fn begin_presumed_call(&self) -> bool {
+        self.state().replace_usage(Usage::Presumed, Usage::Used)
+    }
+
+    /// Takes that back, because the server had lost the session before the call.
+    pub(crate) fn undo_presumed_call(&self) {
+        self.state().replace_usage(Usage::Used, Usage::Presumed);
     }
 
     /// Returns `false` if another node was first, whose location holds then. Without the ledger this node goes on alone.
@@ -317,10 +415,20 @@ impl Slot {
         let (slot, peers) = (self.clone(), peers.clone());
         spawn(async move {
             let _turn = slot.turn.lock().await;
+            let is_unrecorded = slot.state().phase == Phase::Listing;
+            if is_unrecorded || slot.read_end(&peers).await {
+                return;
+            }
             let located = slot.state().located.clone();
             if let Some(located) = located.filter(|located| located.location != Location::Ledger) {
                 slot.write(located, &peers, life).await;
             }
         });
     }
+}
+
+pub(super) async fn is_end_recorded(key: LocationKey, peers: &Peers) -> bool {
+    let recorded = peers.location(key).await;
+    let located = recorded.and_then(|recorded| Located::decode(&recorded));
+    located.is_some_and(|located| located.location == Location::Ended)
 }
