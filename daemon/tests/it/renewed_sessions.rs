@@ -259,6 +259,34 @@ fn a_session_at_mcp_hears_of_the_new_tools_of_a_server_without_a_stream() {
 }
 
 #[test]
+fn a_node_that_never_saw_the_settings_restores_them_or_tells_of_the_loss() {
+    let _simulation = Simulation::start();
+    for (last, fits) in [("a:c".to_owned(), true), (format!("a:{:03000}", 0), false)] {
+        let (server, rollout) = rolling_server();
+        let (gate, token) = gate(&json!({ "s": server.entry() }), "");
+        let mut client = askable(gate.client("", &token));
+        client.legacy("logging/setLevel", json!({ "level": "warning" }));
+        for uri in ["a:a", "a:b", &last] {
+            client.legacy("resources/subscribe", json!({ "uri": uri }));
+        }
+        client.legacy("resources/unsubscribe", json!({ "uri": "a:a" }));
+        pause(std::time::Duration::from_secs(10));
+        let gate = gate.restart(rustix::process::Signal::INT);
+        client.address = gate.address;
+        rollout.lock().unwrap().restart();
+        client.legacy("resources/read", json!({ "uri": "a:z" }));
+        let received = rollout.lock().unwrap().received.clone();
+        assert!(
+            received.contains(r#"{"level":"warning"}{"uri":"a:b"}"#),
+            "{received}"
+        );
+        assert_eq!(received.contains(&last), fits);
+        let reply = client.legacy_call("s_new", json!({})).text();
+        assert_eq!(reply.contains(nodes::RESTARTED), !fits, "{reply}");
+    }
+}
+
+#[test]
 fn wrap_announces_a_renewed_session_and_repeats_only_what_its_policy_has_allowed() {
     let (server, rollout) = rolling_server();
     let home = Home::with(&json!({}));

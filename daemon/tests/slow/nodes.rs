@@ -135,3 +135,38 @@ fn a_command_is_reached_from_every_node_and_starts_again_when_its_node_is_gone()
     assert_eq!([notices(&nodes, &client), notices(&nodes, &client)], [1, 0]);
     assert_eq!(processes(&nodes), [1, 0]);
 }
+
+#[test]
+fn an_agent_that_lists_on_every_node_keeps_one_session_once_it_calls_and_none_after_its_end() {
+    let server = only(Eras::Legacy);
+    let token = new_token();
+    let nodes = four(&config(
+        &json!({ "s": { "url": server.url() } }),
+        &json!({}),
+        &[&token],
+    ));
+    let mut client = nodes[0].gate().client("", &token);
+    client.initialize("2025-11-25");
+    for node in &nodes {
+        assert!(
+            at(node, &client)
+                .legacy("tools/list", json!({}))
+                .text()
+                .contains("s_echo")
+        );
+    }
+    let listing = server.sessions();
+    for node in &nodes {
+        assert_eq!(
+            text(&at(node, &client).legacy_call("s_echo", json!({})).message()),
+            "{}"
+        );
+    }
+    eventually("one is left", || server.sessions().len() == 1);
+    assert!(server.sessions().iter().all(|own| listing.contains(own)));
+    assert_eq!(
+        at(&nodes[2], &client).request("DELETE", &[], b"").status,
+        204
+    );
+    eventually("none is left", || server.sessions().is_empty());
+}
