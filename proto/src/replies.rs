@@ -80,6 +80,8 @@ pub struct Awaited<'a> {
     pub status: u16,
     /// The server may know requests by [tagged ids](crate::tagged_id).
     pub has_tags: bool,
+    /// The tag that this request was sent with.
+    pub tag: Option<u32>,
     /// The daemon needs [`Reading::sequel`].
     pub notes_sequel: bool,
     /// The daemon needs [`Reading::tools`].

@@ -99,6 +99,7 @@ fn screened(policy: &Policy, target: Target<'_>, reply: &str) -> Vec<String> {
         rules: Some(&rules),
         status: 200,
         has_tags: false,
+        tag: None,
         notes_sequel: false,
         notes_tools: false,
         takes_question: false,

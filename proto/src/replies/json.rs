@@ -10,7 +10,6 @@ use super::{
 use crate::{
     mcp::{self, bridge},
     scan::{IdSearch, Object, loose, reply::Reply},
-    tagged_id,
 };
 use bytes::Bytes;
 
@@ -288,10 +287,7 @@ fn attributed(
         reading.is_attributed = true;
         return Ok(bytes);
     };
-    let own = awaited
-        .has_tags
-        .then(|| tagged_id::untagged(written))
-        .flatten();
+    let own = message::untagged_id(&bytes, written, awaited)?;
     let id = own.as_deref().unwrap_or(written);
     if !(awaited.has_failed() && is_transport_error(&bytes, id)) {
         awaited.is_answered_by(id)?;

@@ -1,7 +1,8 @@
 //! Reads one whole message of a server: whom it answers, what it means, and what its client receives.
 
 use super::{
-    Awaited, Reading, RequestKind, conclusion, lists,
+    ANOTHER, Awaited, Reading, RequestKind, conclusion, lists,
+    meaning::{is_same_id, is_transport_error},
     screen::{self, Relation},
 };
 use crate::{
@@ -101,11 +102,37 @@ fn read_unscreened(
     awaited: &Awaited<'_>,
     reading: &mut Reading,
 ) -> Result<Treatment, String> {
-    let restored = awaited.has_tags.then(|| tagged_id::restored(bytes));
-    match restored.flatten() {
-        None => read_or_repair(bytes, awaited, reading),
-        Some(restored) => Ok(read_or_repair(&restored, awaited, reading)?.or_replace(restored)),
+    if awaited.has_tags
+        && let Some(id) = IdSearch::of_reply(bytes)
+        && let Some((before, rest)) = bytes.split_at_checked(id.start)
+        && let Some((written, after)) = rest.split_at_checked(id.len())
+        && let Some(own) = untagged_id(bytes, written, awaited)?
+    {
+        let restored = [before, &own, after].concat();
+        return Ok(read_or_repair(&restored, awaited, reading)?.or_replace(restored));
     }
+    read_or_repair(bytes, awaited, reading)
+}
+
+/// Returns the client's id, if the one that is `written` in a reply has a tag. Many clients use
+/// the same ids, so the awaited id without the request's own tag belongs to somebody else.
+pub(super) fn untagged_id(
+    reply: &[u8],
+    written: &[u8],
+    awaited: &Awaited<'_>,
+) -> Result<Option<Vec<u8>>, &'static str> {
+    if !awaited.has_tags {
+        return Ok(None);
+    }
+    let own = tagged_id::untagged(written);
+    if let Some((id, tag)) = awaited.id.zip(awaited.tag)
+        && is_same_id(own.as_deref().unwrap_or(written), id)
+        && !is_same_id(written, &tagged_id::tagged(id, tag))
+        && !(awaited.has_failed() && is_transport_error(reply, written))
+    {
+        return Err(ANOTHER);
+    }
+    Ok(own)
 }
 
 impl Treatment {

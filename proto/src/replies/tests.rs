@@ -26,6 +26,7 @@ fn awaited() -> Awaited<'static> {
         policy: None,
         status: 200,
         has_tags: false,
+        tag: None,
         notes_sequel: true,
         notes_tools: false,
         takes_question: false,
@@ -100,7 +101,7 @@ proptest! {
             true => json!({ "messages": [{ "content": embedded }, { "content": link }], "isError": is_error }),
             false => json!({ "content": [embedded, link], "isError": is_error }),
         };
-        let awaited = Awaited { has_tags, is_translated, naming: Some(NAMING), ..awaited() };
+        let awaited = Awaited { has_tags, tag: has_tags.then_some(99), is_translated, naming: Some(NAMING), ..awaited() };
         let id = if has_tags { String::from_utf8(tagged(b"7", 99)).unwrap() } else { "7".into() };
         let sent = response(&id, &result, is_id_last);
         let expected = response("7", &result, is_id_last);
@@ -123,6 +124,21 @@ proptest! {
         prop_assert_eq!((fitting.passed.to_vec(), fitting.refusal), (padded(1_000), None));
         let excessive = json_in_pieces(&padded(1_000 + piece_bytes), piece_bytes, &awaited);
         prop_assert!(excessive.answer.is_some() && excessive.refusal.is_some());
+    }
+
+    #[test]
+    fn the_same_id_with_another_tag_or_none_is_that_of_another_request(
+        is_id_last: bool,
+        has_tag: bool,
+        piece_bytes in 1..100_usize,
+    ) {
+        let awaited = Awaited { has_tags: true, tag: Some(99), ..awaited() };
+        let id = if has_tag { String::from_utf8(tagged(b"7", 98)).unwrap() } else { "7".into() };
+        let sent = response(&id, &json!({}), is_id_last);
+        let as_event = read(Reader::events(&awaited), &sse::event(&sent), piece_bytes, &awaited);
+        for reading in [json_in_pieces(&sent, piece_bytes, &awaited), as_event] {
+            prop_assert_eq!((reading.passed.len(), reading.answer), (0, None));
+        }
     }
 
     #[test]

@@ -49,9 +49,11 @@ impl Exchange {
     /// Whether replies may have ids with tags. On a session's stream they are those of resumed
     /// requests.
     pub fn has_tags(&self) -> bool {
-        let in_session = self.resources.in_session.as_ref();
-        matches!(self.decision.kind, ExchangeKind::Stream { .. })
-            || in_session.is_some_and(|request| request.tag.is_some())
+        matches!(self.decision.kind, ExchangeKind::Stream { .. }) || self.tag().is_some()
+    }
+
+    fn tag(&self) -> Option<u32> {
+        self.resources.in_session.as_ref()?.tag
     }
 
     /// Notes that the reply's head goes to the client, so that no error can take its place.
@@ -141,6 +143,7 @@ impl Exchange {
             rules,
             status: self.recorder.upstream_status(),
             has_tags: self.has_tags(),
+            tag: self.tag(),
             notes_sequel: decision.path.shares_tasks
                 || matches!(decision.task, TaskRole::MayBegin) && self.resources.link.is_some()
                 || decision.paid.is_some()
