@@ -1,5 +1,7 @@
 //! A reply belongs to one request: ids that are used twice, and servers that answer once too often.
 
+mod surplus;
+
 use serde_json::{Value, json};
 use std::{
     io::{BufReader, Write},
@@ -84,7 +86,7 @@ fn a_single_node_forwards_an_id_that_is_used_once_as_it_is() {
     assert!(server.recorder().calls().iter().all(|call| call.id == 1));
 }
 
-const SECRET: &str = "for the first grant alone";
+const SECRET: &str = "for the first client alone";
 
 /// A server that answers the tool `first`, and sends `surplus` when the same connection brings its next request.
 fn answering_twice(surplus: Arc<Mutex<String>>) -> String {
@@ -148,18 +150,19 @@ fn http(status: &str, kind: &str, body: &str) -> String {
 }
 
 #[test]
-fn a_surplus_reply_of_any_size_form_or_status_reaches_no_other_grant_and_refunds_nothing() {
-    let (surplus, tokens) = (Arc::new(Mutex::default()), [new_token(), new_token()]);
+fn a_surplus_reply_of_any_size_form_or_status_reaches_no_other_client_and_refunds_nothing() {
+    let surplus = Arc::new(Mutex::default());
+    let token = new_token();
     let limit =
         json!({ "counter": "calls", "window": "366d", "max": 1000, "refund_on": ["http_5xx"] });
     let servers = json!({ "s": { "url": answering_twice(surplus.clone()) } });
     let files = config(
         &servers,
         &json!({ "second": { "limits": [limit] } }),
-        &[&tokens[0], &tokens[1]],
+        &[&token],
     );
     let gate = Gate::start(&(files + "runtimes: 1\n"));
-    let (first, mut second) = (gate.client("s", &tokens[0]), gate.client("s", &tokens[1]));
+    let (first, mut second) = (gate.client("s", &token), gate.client("s", &token));
     second.initialize("2025-11-25");
 
     let long = SECRET.repeat(12_000);
@@ -192,6 +195,7 @@ fn a_surplus_reply_of_any_size_form_or_status_reaches_no_other_grant_and_refunds
         ] {
             surplus.lock().unwrap().clone_from(&reply);
             for (verb, message) in &messages {
+                // Only within one grant is the next request certain to take the same connection.
                 assert_eq!(first.call("first", json!({})).status, 200);
                 let seen = everything(&second, verb, message);
                 assert!(!seen.contains(SECRET), "{verb} {message} got {reply:.150}");

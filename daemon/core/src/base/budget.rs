@@ -12,6 +12,7 @@ use bytes::Bytes;
 use dashmap::DashMap;
 use proto::id::GrantId;
 use std::{
+    hash::BuildHasher as _,
     sync::{
         Arc,
         atomic::{AtomicUsize, Ordering::Relaxed},
@@ -42,6 +43,7 @@ pub struct ByteShare(Arc<Counts>);
 struct Counts {
     process: Arc<ByteCounts>,
     grant: Arc<ByteCounts>,
+    grant_hash: u64,
 }
 
 #[derive(Debug, Default)]
@@ -81,6 +83,7 @@ impl ByteBudget {
         ByteShare(Arc::new(Counts {
             process: self.process.clone(),
             grant: self.grants.entry(grant.clone()).or_default().clone(),
+            grant_hash: self.grants.hasher().hash_one(grant),
         }))
     }
     pub fn held(&self) -> usize {
@@ -93,6 +96,11 @@ impl ByteBudget {
 }
 
 impl ByteShare {
+    /// Tells its grant from the others of this process.
+    #[inline]
+    pub fn grant_hash(&self) -> u64 {
+        self.0.grant_hash
+    }
     pub fn hold(&self) -> HeldBytes {
         HeldBytes {
             share: self.clone(),

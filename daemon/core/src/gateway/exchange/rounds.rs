@@ -200,7 +200,13 @@ impl Round {
         let reply = match &self.link {
             ServerLink::Direct(connection) => {
                 connection
-                    .call(&context.upstreams, call, &context.bounds, &mut false)
+                    .call_for(
+                        context.pool_user(),
+                        &context.upstreams,
+                        call,
+                        &context.bounds,
+                        &mut false,
+                    )
                     .await?
             }
             ServerLink::Bridge(bridge) => {

@@ -40,7 +40,7 @@ pub async fn relay(reply: upstream::Reply, mut exchange: Exchange) -> Response<R
     let Response {
         status,
         headers: theirs,
-        mut body,
+        body,
     } = reply;
     exchange.recorder.status(status.as_u16(), status.as_u16());
     let refuses_credentials = match status {
@@ -72,7 +72,8 @@ pub async fn relay(reply: upstream::Reply, mut exchange: Exchange) -> Response<R
         && !body.is_end()
     {
         // Nobody waits for a body here, and it may be a surplus reply to another request.
-        body.close();
+        // Left unread, it takes its connection with it.
+        drop(body);
         exchange.recorder.status(202, status.as_u16());
         exchange.finish();
         return response(

@@ -1,6 +1,10 @@
 //! One connection to a server. The task that waits for the reply reads and writes it: no other has to be woken.
 
-use super::{HttpError, HttpErrorKind, SWEEP, SWEEPS_MAX, connect::SILENCE_MAX, proxy};
+use super::{
+    HttpError, HttpErrorKind, SWEEP, SWEEPS_MAX,
+    pool::{IdleConnections, Users},
+    proxy,
+};
 use crate::{
     base::{bounds::Bounds, budget::UNCOUNTED_BYTES, timer::DeadlineTimer, view::PoolKey},
     lock,
@@ -19,7 +23,7 @@ use std::{
     io,
     net::SocketAddr,
     pin::pin,
-    sync::{Arc, Mutex, Weak},
+    sync::{Arc, Weak},
     task::{Context, Poll, Waker, ready},
 };
 use tokio::{task::coop::unconstrained, time::Instant};
@@ -29,19 +33,13 @@ const INTERIM_REPLIES_MAX: usize = 1_024;
 /// The head of a reply may be this many times as long as that of a request.
 const REPLY_HEAD_FACTOR: usize = 4;
 
-/// The idle connections to one server. Only their thread takes the lock. A reply must be `Send` all the same: those of commands
-/// cross threads.
-pub(super) type IdleConnections = Mutex<Pool>;
-
-#[derive(Default)]
-pub(super) struct Pool {
-    #[expect(
-        clippy::vec_box,
-        reason = "a connection moves in and out without being copied"
-    )]
-    pub idle: Vec<Box<PooledConnection>>,
-    /// How many sweeps it has had, which is the clock by which its connections age.
-    pub sweeps: u32,
+/// What has happened on a connection since its last reply.
+#[derive(PartialEq)]
+pub(super) enum IdleState {
+    Quiet,
+    Closed,
+    /// The server has sent something, which would be taken for the next reply.
+    Surplus,
 }
 
 pub struct PooledConnection {
@@ -49,6 +47,7 @@ pub struct PooledConnection {
     pub address: Option<SocketAddr>,
     /// The sweep of its pool from which it takes no further request.
     pub(super) retires_at: u32,
+    pub(super) users: Users,
     io: HttpIo,
     timer: DeadlineTimer,
     body: BodyDecoder,
@@ -56,7 +55,7 @@ pub struct PooledConnection {
     is_reusable: bool,
     /// Where it goes when it is idle, and how many may be there.
     pool: Weak<IdleConnections>,
-    idle_max: usize,
+    pub(super) idle_max: usize,
     pub(super) idle_sweeps: u32,
     /// The sweep that drops it.
     pub(super) sweeps_max: u32,
@@ -71,6 +70,7 @@ impl PooledConnection {
         Box::new(Self {
             address: None,
             retires_at: 0,
+            users: Users::Nobody,
             io: HttpIo::new(stream, READ_BYTES_MAX),
             timer: DeadlineTimer::default(),
             body: BodyDecoder::new(Framing::Length(0)),
@@ -91,13 +91,14 @@ impl PooledConnection {
         connection
     }
 
-    /// Whether the server has neither closed the idle connection nor sent anything, as far as the runtime has noticed. What it
-    /// sent would be taken for the next reply.
-    pub(super) fn is_ready(&mut self) -> bool {
+    /// Tells only what the runtime has noticed so far.
+    pub(super) fn idle_state(&mut self) -> IdleState {
         let receiving = pin!(unconstrained(poll_fn(|cx| self.io.poll_receive(cx))));
-        receiving
-            .poll(&mut Context::from_waker(Waker::noop()))
-            .is_pending()
+        match receiving.poll(&mut Context::from_waker(Waker::noop())) {
+            Poll::Pending => IdleState::Quiet,
+            Poll::Ready(Ok(())) => IdleState::Surplus,
+            Poll::Ready(Err(_)) => IdleState::Closed,
+        }
     }
 
     /// Sends a request, and waits for the head of the reply. If the body is short, it waits for that too: then both go on in
@@ -254,7 +255,7 @@ impl From<ReadError> for HttpError {
             return Self {
                 kind: HttpErrorKind::Silent,
                 unsent: false,
-                detail: format!("it has acknowledged nothing for {SILENCE_MAX:?}"),
+                detail: "it has acknowledged nothing for too long".to_owned(),
             };
         }
         let advice = match &error {
@@ -278,7 +279,13 @@ pub struct HttpBody(Option<Box<PooledConnection>>);
 impl HttpBody {
     /// Closes the connection. It may carry the reply to another request.
     pub fn close(&mut self) {
-        self.0 = None;
+        // A server that has only stalled has sent nothing wrong.
+        if let Some(connection) = self.0.take()
+            && (connection.body.is_end() || connection.io.received() > 0)
+            && let Some(pool) = connection.pool.upgrade()
+        {
+            lock(&pool).trust.note_refused_reply();
+        }
     }
 
     /// Where it comes from, if that was chosen among the addresses of a name.
@@ -317,13 +324,13 @@ impl Drop for HttpBody {
             && connection.is_reusable
             && connection.body.is_end()
             && connection.io.is_flushed()
-            && connection.io.received() == 0
             && let Some(pool) = connection.pool.upgrade()
-            && let mut pool = lock(&pool)
-            && pool.idle.len() < connection.idle_max
-            && pool.sweeps < connection.retires_at
         {
-            pool.idle.push(connection);
+            if connection.io.received() == 0 {
+                lock(&pool).put(connection);
+            } else {
+                lock(&pool).trust.note_surplus();
+            }
         }
     }
 }

@@ -2,10 +2,12 @@
 
 mod connect;
 mod connection;
+mod pool;
 mod proxy;
 
 pub use connect::{Destinations, first_to_answer, look_up};
 pub use connection::{HttpBody, PooledConnection};
+pub use pool::PoolUser;
 
 use crate::{
     base::{bounds::Bounds, clock, heap::rarely, view::PoolKey},
@@ -14,8 +16,8 @@ use crate::{
 };
 use bytes::Bytes;
 use connect::Connector;
-use connection::IdleConnections;
 use foldhash::fast::RandomState;
+use pool::IdleConnections;
 use proto::http1::RequestHead;
 use std::{
     cell::{Cell, RefCell},
@@ -186,42 +188,34 @@ impl HttpClient {
         Ok(connection)
     }
 
-    /// The idle connection to this address that was used last.
+    /// An idle connection to this address for a request of the gateway's own.
     #[inline]
     pub fn take(
         &self,
         key: &Arc<PoolKey>,
         address: Option<SocketAddr>,
     ) -> Option<Box<PooledConnection>> {
-        let pools = self.pools.borrow();
-        let idle = &mut lock(pools.get(key)?).idle;
-        loop {
-            let at = idle.iter().rposition(|own| own.address == address)?;
-            let mut connection = if at + 1 == idle.len() {
-                idle.pop()?
-            } else {
-                idle.remove(at)
-            };
-            if connection.is_ready() {
-                return Some(connection);
-            }
-        }
+        self.take_for(PoolUser::default(), key, address)
+    }
+
+    /// An idle connection to this address that this user may have.
+    #[inline]
+    pub fn take_for(
+        &self,
+        user: PoolUser,
+        key: &Arc<PoolKey>,
+        address: Option<SocketAddr>,
+    ) -> Option<Box<PooledConnection>> {
+        lock(self.pools.borrow().get(key)?).take(user, address)
     }
 
     /// Drops connections that were idle for too long, that are too old or that the server has
-    /// closed, and pools without any connection.
+    /// closed, and pools with neither a connection nor a surplus to remember.
     pub fn sweep(&self) {
         self.pools.borrow_mut().retain(|_, shared| {
             let mut pool = lock(shared);
-            pool.sweeps += 1;
-            let sweeps = pool.sweeps;
-            pool.idle.retain_mut(|connection| {
-                connection.idle_sweeps += 1;
-                connection.idle_sweeps < connection.sweeps_max
-                    && sweeps < connection.retires_at
-                    && connection.is_ready()
-            });
-            Arc::weak_count(shared) > 0
+            pool.sweep();
+            Arc::weak_count(shared) > 0 || pool.trust.is_lost()
         });
     }
 }

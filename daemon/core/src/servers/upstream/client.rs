@@ -337,7 +337,13 @@ impl Client {
 
     pub async fn send(&self, call: Call, context: &Context) -> Result<Reply, Error> {
         self.connection
-            .call(&context.upstreams, call, &context.bounds, &mut false)
+            .call_for(
+                context.pool_user(),
+                &context.upstreams,
+                call,
+                &context.bounds,
+                &mut false,
+            )
             .await
     }
 

@@ -23,7 +23,7 @@ use crate::{
     },
     lock,
     net::{
-        http_client::{HttpBody, HttpClient, HttpError, HttpErrorKind, USER_AGENT},
+        http_client::{HttpBody, HttpClient, HttpError, HttpErrorKind, PoolUser, USER_AGENT},
         http_io::{Response, end_of_turn},
     },
 };
@@ -53,7 +53,21 @@ pub struct Endpoint {
     pub cookies: String,
 }
 
+/// Sends a message of the gateway's own.
 pub async fn call(
+    upstreams: &Upstreams,
+    target: &HttpTarget,
+    session: &SessionId,
+    call: Call,
+    bounds: &Bounds,
+    sent: &mut bool,
+) -> Result<Reply, Error> {
+    let user = PoolUser::default();
+    call_for(user, upstreams, target, session, call, bounds, sent).await
+}
+
+pub(super) async fn call_for(
+    user: PoolUser,
     upstreams: &Upstreams,
     target: &HttpTarget,
     session: &SessionId,
@@ -64,6 +78,7 @@ pub async fn call(
     let opens = call.expects.as_ref().is_some_and(|e| e.is_initialize);
     let request = request(Method::POST, call.headers, target);
     let mut sending = Sending::new(upstreams, target, request, call.deadline, bounds);
+    sending.user = user;
     sending.join(session);
     let reply = sending.send(None, call.body, sent).await?;
     if opens && let Some(id) = reply.headers.get(FieldName::McpSessionId) {
@@ -138,6 +153,7 @@ fn request(method: Method, mut headers: Fields, target: &HttpTarget) -> RequestH
 /// One request, which may have to be sent more than once.
 struct Sending<'a> {
     client: &'a Rc<HttpClient>,
+    user: PoolUser,
     /// Until the request has the credential that its server needs.
     credentials: Option<&'a Arc<Credentials>>,
     target: &'a HttpTarget,
@@ -166,6 +182,7 @@ impl<'a> Sending<'a> {
     ) -> Self {
         Self {
             client: &upstreams.http,
+            user: PoolUser::default(),
             credentials: target.auth.is_some().then_some(&upstreams.credentials),
             target,
             request,
@@ -213,11 +230,12 @@ impl<'a> Sending<'a> {
         } else {
             self.idle_connection()
         };
-        let connection = match idle {
+        let mut connection = match idle {
             Some(connection) => connection,
             None => rarely(|| self.connect(&body, must_be_new)).await?,
         };
         *sent = true;
+        connection.note_user(self.user);
         self.reached = connection.address;
         let attempt = (connection.send(&mut self.request, body, self.deadline, self.bounds)).await;
         if let Some(address) = self.reached {

@@ -30,7 +30,7 @@ use crate::{
     },
     lock,
     net::{
-        http_client::{HttpBody, HttpClient, HttpError, HttpErrorKind},
+        http_client::{HttpBody, HttpClient, HttpError, HttpErrorKind, PoolUser},
         http_io::Response,
     },
     servers::spawner::Spawner,
@@ -101,6 +101,10 @@ impl Context {
             bounds: bounds.into(),
             share: None,
         }
+    }
+
+    pub fn pool_user(&self) -> PoolUser {
+        self.share.as_ref().map(PoolUser::from).unwrap_or_default()
     }
 
     pub fn budget(&self) -> messages::Budget {
@@ -272,8 +276,7 @@ impl Connection {
         }
     }
 
-    /// Sends a message and waits for the beginning of the reply. `sent`: whether the server may have received any of it, for a
-    /// caller that stops waiting.
+    /// Sends a message of the gateway's own, as [`Self::call_for`] does for a grant.
     pub async fn call(
         &self,
         upstreams: &Upstreams,
@@ -281,9 +284,23 @@ impl Connection {
         bounds: &Bounds,
         sent: &mut bool,
     ) -> Result<Reply, Error> {
+        self.call_for(PoolUser::default(), upstreams, call, bounds, sent)
+            .await
+    }
+
+    /// Sends a message and waits for the beginning of the reply. `sent`: whether the server may have received any of it, for a
+    /// caller that stops waiting.
+    pub async fn call_for(
+        &self,
+        user: PoolUser,
+        upstreams: &Upstreams,
+        call: Call,
+        bounds: &Bounds,
+        sent: &mut bool,
+    ) -> Result<Reply, Error> {
         match self {
             Self::Http(target, session) => {
-                http::call(upstreams, target, session, call, bounds, sent).await
+                http::call_for(user, upstreams, target, session, call, bounds, sent).await
             }
             Self::Sse(session) => {
                 *sent = true;

@@ -52,7 +52,7 @@ impl<'a> Sending<'a> {
                     .usual(pin, self.turn, self.began_ms)?,
             );
         }
-        self.client.take(&self.target.pool, address)
+        self.client.take_for(self.user, &self.target.pool, address)
     }
 
     /// A connection for a request with this body. An idle one will do unless `must_be_new`.
@@ -96,7 +96,10 @@ impl<'a> Sending<'a> {
                 return Err(error);
             }
             let first = addresses.first().filter(|_| !must_be_new);
-            let idle = first.and_then(|first| self.client.take(&self.target.pool, Some(*first)));
+            let idle = first.and_then(|first| {
+                self.client
+                    .take_for(self.user, &self.target.pool, Some(*first))
+            });
             let connected = match idle {
                 Some(connection) => Ok(connection),
                 None => self.reach(&addresses, None).await,
@@ -193,7 +196,9 @@ impl<'a> Sending<'a> {
         // An idle connection to a machine that is gone would swallow the request.
         if !must_be_new
             && !may_be_gone
-            && let Some(idle) = self.client.take(&self.target.pool, Some(pin.address))
+            && let Some(idle) =
+                self.client
+                    .take_for(self.user, &self.target.pool, Some(pin.address))
         {
             return Ok(idle);
         }
