@@ -7,11 +7,13 @@
 
 mod agent;
 mod carried;
+mod commands;
 mod endless;
 mod examples;
 mod plan;
 mod server;
 mod spaces;
+mod visits;
 
 use agent::Agent;
 use plan::{Call, Disturbance, GRANTS, Plan, Reading};
@@ -20,26 +22,44 @@ use rustix::process::Signal;
 use serde_json::{Value, json};
 use server::{Execution, Executions, Server};
 use std::{
+    collections::BTreeSet,
     sync::{Arc, Mutex},
     time::{Duration, Instant},
 };
-use support::{operator::done, *};
+use support::{
+    census::{Census, Needed},
+    operator::done,
+    *,
+};
 use tokio::sync::watch;
 
 /// No timeout of a connection comes to the aid of a call that is blocked.
 const BOUNDS: &str = "bounds: { reply_bytes: 640KiB, buffers_grant: 1MiB, buffers: 1536KiB, \
     upstream_timeout: 5s, idle_timeout: 10m, body_timeout: 10m, drain_delay: 0s, drain_timeout: 10m }\n";
 const RUN_MAX: Duration = Duration::from_secs(120);
+/// A shared session keeps its stream for 30 seconds after a call.
+const STREAM_END_MAX: Duration = Duration::from_secs(40);
 /// What a connection and its writer hold together. The gateway cannot take that back.
 const UNDER_WAY_BYTES: usize = 140_000;
 
 #[test]
 fn every_call_arrives_or_is_ended_everywhere_and_its_record_says_which() {
+    check_seeds(faults_of);
+}
+
+fn check_seeds(faults_of: fn(u64) -> Vec<String>) {
     let number = |name, default| std::env::var(name).map_or(default, |n| n.parse().unwrap());
     let first: u64 = number("TOLLGATE_LIFETIMES_FIRST", 0);
     let seeds = first..first + number("TOLLGATE_LIFETIMES_SEEDS", 7);
     let faults: Vec<String> = seeds.flat_map(faults_of).collect();
     assert!(faults.is_empty(), "{}", faults.join("\n"));
+}
+
+/// A binary that `TOLLGATE_TEST_BINARY` names can run only in real time.
+fn simulation_unless_binary() -> Option<Simulation> {
+    std::env::var_os("TOLLGATE_TEST_BINARY")
+        .is_none()
+        .then(Simulation::start)
 }
 
 /// A gateway before the two servers.
@@ -48,16 +68,19 @@ struct World {
     config: String,
     tokens: [Token; GRANTS],
     executions: Executions,
+    census: Arc<Mutex<Census>>,
 }
 
 impl World {
     fn start(calls: &[Call]) -> Self {
         let executions = Executions::default();
+        let census = Arc::<Mutex<Census>>::default();
         let server = |is_modern| {
             let server = Server {
                 is_modern,
                 calls: calls.to_vec(),
                 executions: executions.clone(),
+                census: census.clone(),
             };
             json!({ "url": server.start() })
         };
@@ -71,6 +94,7 @@ impl World {
             config,
             tokens,
             executions,
+            census,
         }
     }
 
@@ -112,6 +136,21 @@ impl World {
             Disturbance::CutAll => cut(&["all"]),
             Disturbance::Drain => self.gate.signal(Signal::TERM),
         }
+    }
+
+    /// Ends the agents' sessions, and returns what is wrong at the server afterwards.
+    fn faults_after_end<'a>(&self, agents: impl Iterator<Item = &'a Agent>) -> Vec<String> {
+        let staying = agents.filter(|Agent { client, call, .. }| {
+            let has_ended = call.has_session && client.request("DELETE", &[], b"").status < 300;
+            !has_ended && (call.server == "legacy" || call.is_at_endpoint)
+        });
+        let needed = Needed {
+            sessions: BTreeSet::from_iter(staying.map(|agent| agent.call.agent())).len(),
+            streams: 0,
+        };
+        let faults = || self.census.lock().unwrap().faults(needed);
+        poll(STREAM_END_MAX, || faults().is_empty().then_some(()));
+        faults()
     }
 
     /// Whether no call is in flight, and a grant has nearly all of its memory for one request.
@@ -167,6 +206,9 @@ fn faults_of(seed: u64) -> Vec<String> {
     if plan.disturbance != Disturbance::Drain {
         if !world.is_idle() {
             faults.push("permits or memory have not come back".to_owned());
+        }
+        if faults.is_empty() {
+            faults = world.faults_after_end(ended.lock().unwrap().iter().map(|(agent, _)| agent));
         }
         world.gate.signal(Signal::TERM);
     }

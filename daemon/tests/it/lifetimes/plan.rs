@@ -62,7 +62,7 @@ pub struct Plan {
     pub disturbed_after: Duration,
 }
 
-fn pick<T: Copy>(state: &mut u64, choices: &[T]) -> T {
+pub fn pick<T: Copy>(state: &mut u64, choices: &[T]) -> T {
     choices[proto::rng::next(state) as usize % choices.len()]
 }
 
@@ -122,6 +122,15 @@ impl Call {
 
     pub fn is_detached(&self) -> bool {
         matches!(self.shape, Shape::Task | Shape::Polled)
+    }
+
+    /// The clients of one grant cannot be told apart without sessions.
+    pub fn agent(&self) -> String {
+        if self.has_session {
+            self.tool.clone()
+        } else {
+            format!("grant {}", self.grant)
+        }
     }
 
     pub fn text(&self) -> String {

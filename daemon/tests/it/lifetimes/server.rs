@@ -11,7 +11,7 @@ use std::{
     sync::{Arc, Mutex},
     time::{Duration, Instant},
 };
-use support::{clock, free_port, pause_task};
+use support::{census::Census, clock, free_port, pause_task};
 use tokio::{
     io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader, DuplexStream},
     time::timeout,
@@ -37,6 +37,7 @@ pub struct Server {
     pub is_modern: bool,
     pub calls: Vec<Call>,
     pub executions: Executions,
+    pub census: Arc<Mutex<Census>>,
 }
 
 impl Server {
@@ -61,16 +62,25 @@ impl Server {
         let mut body = vec![0; header("content-length: ").map_or(0, |n| n.parse().unwrap())];
         stream.read_exact(&mut body).await?;
         let request: Value = serde_json::from_slice(&body).unwrap_or_default();
+        let session = header("mcp-session-id: ");
         let reply = if let Some(tool) = header("last-event-id: ") {
             self.poll(self.call(tool))
+        } else if let Some(session) = session.filter(|_| head.starts_with("delete")) {
+            self.census.lock().unwrap().end(session);
+            http(200, JSON, "")
+        } else if session.is_some() && head.starts_with("get") {
+            let opening = format!("HTTP/1.1 200 OK\r\n{EVENTS}\r\n\r\n");
+            stream.write_all(opening.as_bytes()).await?;
+            self.census.lock().unwrap().streams += 1;
+            let closed = stream.read_u8().await;
+            self.census.lock().unwrap().streams -= 1;
+            return closed.map(drop);
         } else if request.is_null() {
             http(405, JSON, "")
-        } else if self.is_modern == (request["method"] == "initialize")
-            && header("mcp-session-id: ").is_none()
-        {
+        } else if self.is_modern == (request["method"] == "initialize") && session.is_none() {
             http(400, JSON, "")
         } else if request["method"] == "tools/call" {
-            self.execute(&request, &mut stream).await?
+            self.execute(&request, session, &mut stream).await?
         } else {
             self.answer(&request)
         };
@@ -99,9 +109,16 @@ impl Server {
     async fn execute(
         &self,
         request: &Value,
+        session: Option<&str>,
         stream: &mut BufReader<DuplexStream>,
     ) -> io::Result<Vec<u8>> {
         let call = self.call(request["params"]["name"].as_str().unwrap());
+        if let Some(session) = session {
+            self.census
+                .lock()
+                .unwrap()
+                .note_call(session, &call.agent());
+        }
         let id = &request["id"];
         let execution = Execution {
             id: id.clone(),
@@ -180,7 +197,8 @@ impl Server {
         let mut headers = JSON.to_owned();
         let result = match (request["method"].as_str().unwrap(), task) {
             ("initialize", _) => {
-                headers += "\r\nmcp-session-id: one";
+                headers += "\r\nmcp-session-id: ";
+                headers += &self.census.lock().unwrap().begin("legacy");
                 json!({ "protocolVersion": "2025-11-25", "capabilities": { "tools": {}, "tasks": {} } })
             }
             ("server/discover", _) => {

@@ -11,7 +11,7 @@ use std::{
     sync::atomic::{AtomicU64, Ordering::Relaxed},
     time::{Duration, Instant},
 };
-use support::{Client, Simulation, clock, nodes::RESTARTED, pause};
+use support::{Client, Simulation, census::Needed, clock, nodes::RESTARTED, pause};
 
 const REPLICAS: usize = 4;
 const CHANGES: usize = 6;
@@ -19,6 +19,8 @@ const CHANGES: usize = 6;
 const SETTLED: Duration = Duration::from_secs(30);
 
 struct Agent {
+    name: &'static str,
+    tool: &'static str,
     client: Client,
     /// The replica of its session, while that has been healthy ever since the last call.
     home: Option<usize>,
@@ -55,17 +57,34 @@ fn play(seed: u64) {
     let mut listed = [true, true, true, false];
     replicas.list(0..3);
     let (_gate, client) = gate_before(&replicas);
+    let merged = in_session(&Client {
+        path: "/mcp".into(),
+        ..client.clone()
+    });
+    assert_eq!(merged.legacy("tools/list", json!({})).status, 200);
+    assert!(replica_of(&merged.legacy_call("s_run", json!({}))).is_some());
+    let assert_needs = |sessions, streams| {
+        let faults = replicas.state().census.faults(Needed { sessions, streams });
+        assert!(faults.is_empty(), "seed {seed}: {faults:#?}");
+    };
+    assert_needs(1, 0);
     let clients = [
-        in_session(&client),
-        in_session(&client),
-        in_session(&client),
-        client,
+        ("first", "run", in_session(&client)),
+        ("second", "run", in_session(&client)),
+        ("third", "run", in_session(&client)),
+        ("at /mcp", "s_run", merged),
+        ("without a session", "run", client),
     ];
-    let mut agents = clients.map(|client| Agent { client, home: None });
+    let mut agents = clients.map(|(name, tool, client)| Agent {
+        name,
+        tool,
+        client,
+        home: None,
+    });
     let calls = AtomicU64::new(1);
-    let call = |agent: &Agent| {
-        let arguments = json!({ "call": calls.fetch_add(1, Relaxed) });
-        agent.client.begin_call("run", arguments).reply()
+    let begin_call = |agent: &Agent| {
+        let arguments = json!({ "call": calls.fetch_add(1, Relaxed), "agent": agent.name });
+        agent.client.begin_call(agent.tool, arguments)
     };
     for change in 0..CHANGES {
         // One replica is left healthy and in the name, and the others change at random.
@@ -102,17 +121,14 @@ fn play(seed: u64) {
         while settled_rounds < 3 {
             let is_settled = clock::since(changed) >= SETTLED;
             settled_rounds += usize::from(is_settled);
-            let pending = agents.each_ref().map(|agent| {
-                let arguments = json!({ "call": calls.fetch_add(1, Relaxed) });
-                agent.client.begin_call("run", arguments)
-            });
+            let pending = agents.each_ref().map(begin_call);
             let began = clock::instant();
             let replies = pending.map(|pending| pending.reply());
             assert!(clock::since(began) < SETTLED, "{about}: a call hung");
             for (agent, mut reply) in agents.iter_mut().zip(replies) {
                 // An agent is told once that its session was lost, and then calls again.
                 if agent.home.is_none() && reply.text().contains(RESTARTED) {
-                    reply = call(agent);
+                    reply = begin_call(agent).reply();
                 }
                 let replica = replica_of(&reply);
                 let told = reply.text();
@@ -137,7 +153,14 @@ fn play(seed: u64) {
             }
             pause(Duration::from_secs(2));
         }
+        // A call without a session may ask for a stream, on which its server's questions come.
+        assert_needs(agents.len(), usize::MAX);
     }
+    for agent in agents.iter().filter(|own| own.client.session.is_some()) {
+        agent.client.request("DELETE", &[], b"");
+    }
+    pause(Duration::from_secs(5));
+    assert_needs(1, usize::MAX);
     let state = replicas.state();
     assert!(state.runs.len() > CHANGES * agents.len());
     assert!(

@@ -10,7 +10,7 @@ use std::{
     sync::{Arc, Mutex, MutexGuard},
     time::Duration,
 };
-use support::{free_port, pause_task};
+use support::{census::Census, free_port, pause_task};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader, DuplexStream};
 
 const REASON: &str = "We are full, says ana@shop.test";
@@ -45,8 +45,17 @@ pub struct State {
     pub are_hidden: bool,
     /// Each replica also knows the sessions of the others.
     pub shares_sessions: bool,
+    /// It has a stream for each GET, and forgets the sessions of a replica that fails, since the
+    /// gateway cannot end those.
+    pub census: Census,
     serial: usize,
     connections: usize,
+}
+
+impl State {
+    fn excuse_sessions(&mut self, at: usize) {
+        self.known[at].iter().for_each(|id| self.census.end(id));
+    }
 }
 
 pub struct Replicas {
@@ -120,6 +129,9 @@ impl Replicas {
             .set_outage(self.address(at), outage);
         let mut state = self.state();
         state.conditions[at] = condition;
+        if condition != Condition::Healthy {
+            state.excuse_sessions(at);
+        }
         if condition == Condition::Gone {
             state.known[at].clear();
         }
@@ -159,6 +171,7 @@ impl Replicas {
                 Condition::Silent => {
                     // Only the acknowledgement may have been lost.
                     self.answer(at, &head, &request);
+                    self.state().excuse_sessions(at);
                     pause_task(SILENCE).await;
                     return Ok(());
                 }
@@ -194,10 +207,21 @@ impl Replicas {
                 || state.shares_sessions && state.known.iter().any(|own| own.contains(name))
         };
         match (request["method"].as_str(), self.is_modern) {
-            (None, _) => http(405, "", ""),
+            (None, _) if !head.starts_with("delete") => {
+                state.census.streams += 1;
+                http(405, "", "")
+            }
             _ if earlier.is_some_and(|name| !is_known(name)) => http(404, "", ""),
+            (None, _) => {
+                let session = session.unwrap_or_default();
+                state.known[at].remove(session);
+                state.census.end(session);
+                http(200, "", "")
+            }
             (Some("initialize"), false) => {
-                let id = format!("mcp-session-id: {}\r\n", begin(&mut state));
+                let session = state.census.begin(&format!("s{at}"));
+                let id = format!("mcp-session-id: {session}\r\n");
+                state.known[at].insert(session);
                 result(
                     &id,
                     json!({ "protocolVersion": "2025-11-25", "capabilities": tools }),
@@ -230,6 +254,9 @@ impl Replicas {
             (Some("tools/call"), _) => {
                 let call = params["arguments"]["call"].as_u64().unwrap_or_default();
                 state.runs.entry(call).or_default().push(at);
+                if let Some((session, agent)) = session.zip(params["arguments"]["agent"].as_str()) {
+                    state.census.note_call(session, agent);
+                }
                 result("", text)
             }
             _ => result("", json!({})),

@@ -15,6 +15,7 @@
     reason = "these are conventions for published libraries"
 )]
 
+pub mod census;
 mod client;
 #[cfg(feature = "gateway")]
 mod gateway;
