@@ -1,5 +1,7 @@
 //! Clusters of two versions: nodes are replaced one after the other while calls go on, by the new version and back.
 
+mod sessions;
+
 use super::{
     drive::{Plan, Tally, next_window, while_calling},
     fleet::{Fleet, Told},
