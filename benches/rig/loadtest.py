@@ -40,10 +40,17 @@ class Upstream:
 
     def executed(self):
         """How many calls it has executed so far."""
+        return self._recorded("executed")
+
+    def sessions_begun(self):
+        """How many sessions it was asked for. This needs `record`."""
+        return sum('"initialize"' in request["body"] for request in self._recorded("requests"))
+
+    def _recorded(self, key):
         connection = http.client.HTTPConnection("127.0.0.1", self.port, timeout=10)
         try:
             connection.request("GET", "/record")
-            return json.load(connection.getresponse())["executed"]
+            return json.load(connection.getresponse())[key]
         except (OSError, http.client.HTTPException, ValueError, KeyError) as error:
             raise Failed(f"the upstream does not tell what it executed: {error}") from error
         finally:

@@ -4,6 +4,7 @@ Only processes that this script started are ever signalled, each by its own proc
 """
 
 import os
+import resource
 import signal
 import socket
 import subprocess
@@ -37,6 +38,14 @@ def cores():
         say("warning: one core only; load and server share it, and the ratios say less")
         return {mine[0]}, {mine[0]}
     return {mine[0]}, set(mine[1:])
+
+
+def allow_files(count: int, remedy: str) -> None:
+    """Lets this script, and each program that it starts, open so many files."""
+    _, files_max = resource.getrlimit(resource.RLIMIT_NOFILE)
+    if count > files_max:
+        raise Failed(f"this needs {count} open files, and `ulimit -Hn` is {files_max}: raise that, or {remedy}")
+    resource.setrlimit(resource.RLIMIT_NOFILE, (files_max, files_max))
 
 
 def _children(pid):

@@ -11,6 +11,9 @@ NAMES = [f"s{number}" for number in range(8)]
 TOOLS, CALLS = 48, 20
 # Every tool is allowed, so that an agent gets the same lists through each proxy. The called tool keeps its conditions and limits.
 POLICY = calls.POLICY | {"default": "allow"}
+RATE_MAX = 30
+RATE_POLICY = {"version": "1", "default": "allow", "tools": {
+    calls.TOOL: {"limits": [{"counter": "rate", "window": "minute", "max": RATE_MAX}]}}}
 
 
 @dataclass(frozen=True)
@@ -29,9 +32,10 @@ class Visit:
 class Servers:
     """The eight servers. By default they are like those of the official SDKs: they have sessions, and reply with one event."""
 
-    def __init__(self, rig: Rig, on: set[int], program: Path, eras: str = "legacy", reply: str = "sse") -> None:
+    def __init__(self, rig: Rig, on: set[int], program: Path, eras: str = "legacy", reply: str = "sse",
+                 record: bool = False) -> None:
         options = ["--tools", calls.TOOL, "--generated-tools", str(TOOLS - 1), "--eras", eras, "--reply", reply]
-        self.upstreams = {name: loadtest.Upstream(rig, on, program, name=name, options=["--name", name, *options]) for name in NAMES}
+        self.upstreams = {name: loadtest.Upstream(rig, on, program, record, name, ["--name", name, *options]) for name in NAMES}
 
     def executed(self) -> int:
         return sum(upstream.executed() for upstream in self.upstreams.values())
@@ -42,10 +46,11 @@ class Servers:
         routes = {name: f"/{name}" for name in NAMES}
         return [start(rig, on, ports[NAMES[0]], certs, routes, ports=ports) for start in (configs.nginx, configs.haproxy)]
 
-    def tollgate(self, rig: Rig, on: set[int], binary: Path, name: str, **keys: str) -> configs.Target:
+    def tollgate(self, rig: Rig, on: set[int], binary: Path, name: str, policy: dict = POLICY,
+                 **keys: str) -> configs.Target:
         """Starts a gateway with a grant for each agent. Every server of its configuration gets these keys."""
         routes = {server: {"url": upstream.url, **keys} for server, upstream in self.upstreams.items()}
-        return configs.tollgate(rig, on, None, None, binary, name, dict.fromkeys(NAMES, POLICY), routes, grants=calls.AGENTS)
+        return configs.tollgate(rig, on, None, None, binary, name, dict.fromkeys(NAMES, policy), routes, grants=calls.AGENTS)
 
 
 def make(client: loadtest.Client, servers: Servers, target: configs.Target, visit: Visit, count: int, first_agent: int = 0) -> dict:

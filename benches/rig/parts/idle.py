@@ -2,14 +2,13 @@
 
 import json
 import re
-import resource
 import socket
 import time
 from contextlib import ExitStack
 from pathlib import Path
 
 from .. import calls, configs
-from ..process import Failed, say
+from ..process import Failed, allow_files, say
 from ..rounds import Bench, Sample, Table
 
 # Memory grows with this many clients before it is counted.
@@ -30,10 +29,7 @@ def idle(bench: Bench) -> list[Table]:
     count = bench.options.clients
     # Every Tollgate has its clients at the same time. A stream takes two of its files.
     files = max(2, len(bench.tollgates)) * (count + len(CLIENTS) * FEW) + 200
-    _, files_max = resource.getrlimit(resource.RLIMIT_NOFILE)
-    if files > files_max:
-        raise Failed(f"this needs {files} open files, and `ulimit -Hn` is {files_max}: raise that, or give fewer --clients")
-    resource.setrlimit(resource.RLIMIT_NOFILE, (files_max, files_max))
+    allow_files(files, "give fewer --clients")
     bounds = dict.fromkeys(("connections", "connections_source", "streams_grant"), files) | {"idle_timeout": "1h"}
     # Each kind of client has new gateways, since memory that another has freed would be used first. It has its own
     # server too, which does not notice that a silent stream has closed.

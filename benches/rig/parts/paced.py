@@ -4,18 +4,15 @@ Each row starts its own nodes and is measured once, because one run takes up to 
 Times are given as shares of the window, so that a shorter window makes the whole part quicker.
 """
 
-import re
 import subprocess
 import time
-from collections import defaultdict
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Literal, TypeVar
-from urllib.request import ProxyHandler, build_opener
 
-from .. import calls, configs, loadtest, redis, steady
+from .. import calls, configs, loadtest, metrics, redis, steady
 from ..configs import Target
 from ..install import find
 from ..paced import FURTHER_TOOLS, ROUTES, WINDOW_CALLS, Fleet, Limit, Outcome
@@ -133,18 +130,6 @@ def _within_limit(ended: Outcome) -> Outcome:
     return ended
 
 
-def _metrics(nodes: list[Target]) -> defaultdict[str, float]:
-    """Sums each metric over its labels and over the nodes that are Tollgates."""
-    sums = defaultdict[str, float](float)
-    for node in (node for node in nodes if node.trail):
-        url = f"http://127.0.0.1:{node.plain}/metrics"
-        with build_opener(ProxyHandler({})).open(url, timeout=10) as reply:
-            text = reply.read().decode()
-        for name, value in re.findall(r"^tollgate_(\w+).* (\S+)$", text, re.MULTILINE):
-            sums[name] += float(value)
-    return sums
-
-
 def _cpu_seconds(fleet: Fleet) -> Callable[[], float]:
     """Counts every process between the agents and their server, so Redis too."""
     servers = [server for server in fleet.rig.servers if server is not fleet.upstream.server]
@@ -168,9 +153,9 @@ def _during(fleet: Fleet, nodes: list[Target], seconds: float,
 
 def _paced(fleet: Fleet, nodes: list[Target], seconds: float) -> Sample:
     def count() -> Sample:
-        before = _metrics(nodes)
+        before = metrics.totals(nodes)
         sample = steady.window(_cpu_seconds(fleet), fleet.upstream.executed, seconds)
-        grown = _metrics(nodes)
+        grown = metrics.totals(nodes)
         for name, value in before.items():
             grown[name] -= value
         if requests := grown["requests_total"]:
@@ -219,12 +204,12 @@ def _prove_exact(fleet: Fleet, nodes: list[Target], limit: Limit) -> None:
 
 
 def _kill_leader(fleet: Fleet, nodes: list[Target]) -> Sample:
-    others = [node for node in nodes if not _metrics([node])["raft_leads"]]
+    others = [node for node in nodes if not metrics.totals([node])["raft_leads"]]
     if len(others) != len(nodes) - 1:
         raise Failed(f"{len(nodes) - len(others)} nodes say that they lead")
     [leader] = (node.servers[0].popen for node in nodes if node not in others)
     _, ended = _during(fleet, others, KILLED_SECONDS, leader.kill)
-    if not _metrics(others)["raft_leads"]:
+    if not metrics.totals(others)["raft_leads"]:
         raise Failed(f"no node leads {KILLED_SECONDS} s after the leader was killed")
     return {"kill_denied": ended.denied.total(),
             "kill_max_ms": loadtest.quantile(ended.round["latency"]["buckets"], 1) / 1e6}

@@ -67,13 +67,18 @@ with tempfile.TemporaryDirectory() as name:
 
     status, parts, failures = run(folder, "visits", "agents", "http2", "--tollgate", f"a={TOLLGATE}")
     assert (status, failures) == (0, []), failures
-    [visits] = parts["visits"]
+    visits, counts = parts["visits"]
+    assert counts["a"]["commands"] > 0 and counts["a"]["sessions"] == 1, counts
     assert list(visits) == ["nginx", "haproxy", "a at the servers' paths", "a at `/mcp`", "a at `/mcp` with `list_ttl: 5m`"], visits
     assert all(sample["cpu_ms"] > 0.1 for [sample] in visits.values()), visits
     assert [len(parts[part][0]) for part in ("agents", "http2")] == [6, 2], parts
     for row, contenders in [*parts["agents"][0].items(), *parts["http2"][0].items()]:
         assert list(contenders) == ["nginx", "haproxy", "a"], row
         assert all(sample["cpu_us"] > 1 for [sample] in contenders.values()), contenders
+
+    status, parts, failures = run(folder, "resting", "--resting-agents", "400", "--tollgate", f"a={TOLLGATE}")
+    assert (status, failures) == (0, []), failures
+    assert parts["resting"][0]["a"]["files"] > 1, parts
 
     status, parts, failures = run(folder, "paced", "--paced-agents", "40", "--paced-window", "6",
                                   "--tollgate", f"a={TOLLGATE}")
