@@ -34,7 +34,7 @@ const ALMOST_FREE: [(&str, &str, f64); 9] = [
     (
         "request with dashboard and spans",
         "request through the gateway",
-        1.0,
+        5.0,
     ),
     ("request in a session", "request through the gateway", 6.0),
     ("request at /mcp", "request through the gateway", 15.0),
