@@ -2,6 +2,7 @@
 //! each policy before it is compiled, so that a call still meets one policy.
 
 use super::{
+    excepted_call::ExceptedCall,
     ir::{AuditedArguments, FoldedBaseline, Guards, Policy},
     risk::Posture,
 };
@@ -14,6 +15,10 @@ pub struct Baseline {
     /// Only masks, `result_max` and `audit_args`.
     pub guards: Guards,
     pub except: Vec<Exception>,
+    /// Single calls to which the posture does not apply. They name no server, because only the
+    /// baseline of one protected server has any.
+    pub except_calls: Vec<ExceptedCall>,
+    pub unmask: Vec<MaskException>,
     /// Parts of paths, or whole Windows paths, in lower case. A call that names one waits for a
     /// person under any posture.
     pub guarded_files: Vec<String>,
@@ -27,7 +32,35 @@ pub struct Exception {
     pub tool: String,
 }
 
+/// A server, or one field of its messages, to which the baseline's masks do not apply.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct MaskException {
+    pub server: String,
+    /// `None`: all of them.
+    pub field: Option<String>,
+}
+
 impl Baseline {
+    /// The server of each exception.
+    pub fn excepted_servers(&self) -> impl Iterator<Item = &str> {
+        let of_tools = self.except.iter().map(|own| &*own.server);
+        of_tools.chain(self.unmask.iter().map(|own| &*own.server))
+    }
+
+    fn guards_at(&self, server: &str) -> Guards {
+        let mut guards = self.guards.clone();
+        for lifted in self.unmask.iter().filter(|own| own.server == server) {
+            let Some(field) = &lifted.field else {
+                guards.masks.clear();
+                break;
+            };
+            for mask in &mut guards.masks {
+                *mask = Arc::new(mask.without_field(field));
+            }
+        }
+        guards
+    }
+
     pub fn is_empty(&self) -> bool {
         self.posture.is_open() && self.guards.is_empty() && self.guarded_files.is_empty()
     }
@@ -42,11 +75,12 @@ impl Baseline {
         if policy.shadow && has_guards {
             disarm(&mut policy);
         }
-        add(&mut policy.guards, &self.guards);
+        add(&mut policy.guards, &self.guards_at(server));
         let of_server = self.except.iter().filter(|own| own.server == server);
         policy.baseline = Some(FoldedBaseline {
             posture: self.posture,
             except: of_server.map(|own| own.tool.clone()).collect(),
+            except_calls: self.except_calls.clone(),
             has_guards,
             guarded_files: self.guarded_files.clone(),
         });
@@ -73,7 +107,7 @@ fn disarm(policy: &mut Policy) {
     }
 }
 
-fn add(guards: &mut Guards, more: &Guards) {
+pub(super) fn add(guards: &mut Guards, more: &Guards) {
     guards.masks.extend(more.masks.iter().cloned());
     let sizes = guards
         .result_max

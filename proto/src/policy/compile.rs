@@ -6,6 +6,7 @@ use self::server::LimitName;
 use super::{
     arguments::PathTree,
     condition::{Argument, Condition, Quantifier, ValueTest},
+    excepted_call::ExceptedCall,
     ir::{self, Dialect, Guards, TargetKind},
     path::Path,
     risk::{Posture, Risk},
@@ -85,6 +86,18 @@ pub struct Policy {
     pub uses: Uses,
     /// The key of the digits in placeholders.
     pub mask_key: HashKey,
+    /// The directory of its counters, if a `wrap` is not to keep them in its own.
+    pub counted_in: Option<Arc<std::path::Path>>,
+    /// The further policies that a call must pass: see [`Policy::and`].
+    pub(super) others: Vec<Policy>,
+    pub(super) set_conflict: SetConflict,
+}
+
+/// What becomes of a call if two policies `set` one of its arguments differently.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SetConflict {
+    FirstWins,
+    Deny,
 }
 
 /// The postures of a policy and of the baseline.
@@ -95,7 +108,21 @@ pub(super) struct Postures {
     pub baseline: Posture,
     /// The tools to which the baseline's posture does not apply.
     pub except: Names<()>,
+    pub except_calls: Vec<ExceptedCall>,
     pub guarded_files: Vec<String>,
+}
+
+impl Default for Postures {
+    fn default() -> Self {
+        Self {
+            own: Posture::Open,
+            risks: Names::new([]).into(),
+            baseline: Posture::Open,
+            except: Names::new([]),
+            except_calls: Vec::new(),
+            guarded_files: Vec::new(),
+        }
+    }
 }
 
 impl Postures {
@@ -109,6 +136,9 @@ impl Postures {
                 .map(|baseline| baseline.posture)
                 .unwrap_or_default(),
             except: Names::new(except.map(|tool| (&**tool, ()))),
+            except_calls: baseline
+                .map(|own| own.except_calls.clone())
+                .unwrap_or_default(),
             guarded_files: baseline
                 .map(|own| super::guarded_files::parts_of(&own.guarded_files))
                 .unwrap_or_default(),
@@ -254,6 +284,9 @@ pub fn compile(policy: &ir::Policy, site: Site<'_>) -> Result<Policy, Vec<crate:
         entry_guards: Names::new(guarded.map(|entry| (&*entry.name, entry.guards.clone()))).into(),
         uses: Uses::of(policy),
         mask_key: site.secret.clone(),
+        counted_in: None,
+        others: Vec::new(),
+        set_conflict: SetConflict::Deny,
         name: site.policy.into(),
         revision: revision(policy),
         server: site.server.into(),
@@ -320,7 +353,7 @@ fn methods(methods: &ir::Methods) -> Methods {
     }
 }
 
-fn revision(policy: &ir::Policy) -> Arc<str> {
+pub(super) fn revision(policy: &impl serde::Serialize) -> Arc<str> {
     let mut hasher = SipHasher24::new();
     // Serializing the types of `ir` cannot fail.
     hasher.write(&serde_json::to_vec(policy).unwrap_or_default());

@@ -126,12 +126,15 @@ impl<'a> Hold<'a> {
 impl Policy {
     /// Whether it has a list of denied methods.
     pub fn denies_by_name(&self) -> bool {
-        matches!(*self.methods, Methods::Deny(_))
+        let has_list = |own: &Self| matches!(*own.methods, Methods::Deny(_));
+        has_list(self) || self.others.iter().any(has_list)
     }
 
     /// Whether that list has this method. A list of allowed methods says nothing about what a method is called in another era.
     pub fn names_as_denied(&self, method: &str) -> bool {
-        matches!(&*self.methods, Methods::Deny(names) if names.find(method).is_some())
+        self.each().any(
+            |own| matches!(&*own.methods, Methods::Deny(names) if names.find(method).is_some()),
+        )
     }
 }
 

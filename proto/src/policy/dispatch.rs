@@ -100,16 +100,30 @@ impl Policy {
         let Some(named) = NamedTool::of(tools, tool, arguments) else {
             return verdict;
         };
-        if let Some(denial) = self.denial_of_named(&named, tools) {
+        if let Some(denial) = self
+            .each()
+            .find_map(|own| own.denial_of_named(&named, tools))
+        {
             if !self.shadow {
                 return Verdict::Deny(denial);
             }
             recorded.get_or_insert(denial);
         }
-        match self.restrictions_of_named(&named, tools) {
-            Some(found) => self.restricted(verdict, found, tool, asks_user),
-            None => verdict,
+        // An exception that spells out the whole call was given for the named tool too.
+        let excepted = arguments.and_then(|json| self.excepted_call(tool, json));
+        let is_excepted = excepted
+            .zip(tools.dispatch(tool))
+            .is_some_and(|(call, key)| call.arguments.contains_key(key) && call.any.is_empty());
+        for mut found in self
+            .each()
+            .filter_map(|own| own.restrictions_of_named(&named, tools))
+        {
+            if is_excepted {
+                found = found.without_baseline();
+            }
+            verdict = self.restricted(verdict, found, tool, asks_user);
         }
+        verdict
     }
 
     /// Whether a posture denies or holds a call, for its own tool or for the one that it names.
@@ -125,6 +139,10 @@ impl Policy {
         own.into_iter()
             .chain(of_named)
             .any(|found| found.has_baseline() || !self.shadow)
+            || self
+                .others
+                .iter()
+                .any(|other| other.restricts_by_risk(tool, arguments, tools))
     }
 
     fn denial_of_named(&self, named: &NamedTool<'_>, tools: &dyn KnownTools) -> Option<Denial<'_>> {

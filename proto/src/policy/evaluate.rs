@@ -27,7 +27,20 @@ type Charges<'a> = SmallVec<[Charge<'a>; 4]>;
 
 impl Policy {
     /// Evaluates one call.
+    #[inline]
     pub fn evaluate<'a>(&'a self, call: &ToolCall<'a>, usage: &dyn Usage) -> Verdict<'a> {
+        if self.others.is_empty() {
+            self.evaluate_alone(call, usage)
+        } else {
+            self.evaluate_each(call, usage)
+        }
+    }
+
+    pub(super) fn evaluate_alone<'a>(
+        &'a self,
+        call: &ToolCall<'a>,
+        usage: &dyn Usage,
+    ) -> Verdict<'a> {
         let mut charges = Charges::new();
         if let Err(denial) = self.check_call(call, usage, &mut charges) {
             return self.held_or_denied(denial, charges, call, usage);
@@ -107,10 +120,7 @@ impl Policy {
         mut charges: Charges<'a>,
     ) -> Result<Box<Hold<'a>>, Denial<'a>> {
         charges.sort_by_key(narrowness);
-        // Calls that are in flight now may have ended when the answer comes.
-        let lasting = (charges.iter())
-            .filter(|charge| !charge.limit.counts_only && charge.limit.kind != Kind::InFlight);
-        if let Some(denial) = self.known_denial(lasting, usage, call.unix_ms) {
+        if let Some(denial) = self.lasting_denial(&charges, usage, call.unix_ms) {
             return Err(denial);
         }
         let mut hold = Box::new(Hold {
@@ -152,6 +162,19 @@ impl Policy {
         }
     }
 
+    /// The denial that a held call would meet after its approval.
+    pub(super) fn lasting_denial<'a>(
+        &'a self,
+        charges: &[Charge<'a>],
+        usage: &dyn Usage,
+        unix_ms: u64,
+    ) -> Option<Denial<'a>> {
+        // Calls that are in flight now may have ended when the answer comes.
+        let lasting = (charges.iter())
+            .filter(|charge| !charge.limit.counts_only && charge.limit.kind != Kind::InFlight);
+        self.known_denial(lasting, usage, unix_ms)
+    }
+
     /// Checks a method other than `tools/call`.
     pub fn check_method(&self, method: &str) -> Result<(), Denial<'_>> {
         match self.shadow {
@@ -169,13 +192,16 @@ impl Policy {
     pub fn lists(&self, tool: &str) -> bool {
         let denied =
             || self.unlisted.is_none() && !self.list_denied && self.tools.find(tool).is_none();
-        self.shadow || !(self.hidden.find(tool).is_some() || denied())
+        let is_listed = self.shadow || !(self.hidden.find(tool).is_some() || denied());
+        is_listed && self.others.iter().all(|other| other.lists(tool))
     }
 
     /// Whether tools are ever removed from `tools/list`: if not, lists are forwarded without buffering.
     pub fn filters_lists(&self) -> bool {
         let denies = self.unlisted.is_none() && !self.list_denied;
-        !self.shadow && (denies || !self.hidden.is_empty()) || self.hides_by_risk()
+        !self.shadow && (denies || !self.hidden.is_empty())
+            || self.hides_by_risk()
+            || self.others.iter().any(Self::filters_lists)
     }
 
     /// Whether any rule reads arguments: only then do the types matter that tools declare for them.
@@ -273,6 +299,10 @@ impl Policy {
     }
 
     fn method_denial(&self, method: &str) -> Option<Denial<'_>> {
+        self.each().find_map(|own| own.own_method_denial(method))
+    }
+
+    fn own_method_denial(&self, method: &str) -> Option<Denial<'_>> {
         let always = METHODS_ALWAYS.contains(&method) || method.starts_with("notifications/");
         let rule = match &*self.methods {
             _ if method == "tools/call" => return None,
@@ -592,7 +622,7 @@ fn shortened(mut key: String) -> String {
 }
 
 /// The narrowest scope first: a call that is denied then never took units that others share (docs/src/limits.md).
-fn narrowness(charge: &Charge<'_>) -> u8 {
+pub(super) fn narrowness(charge: &Charge<'_>) -> u8 {
     match (charge.limit.scope, charge.keys_max.is_some()) {
         (_, true) => 2,
         (Scope::Session, false) => 0,

@@ -2,7 +2,8 @@
 //! matches it, so a more specific entry cannot take one away.
 
 use super::{
-    compile::{Check, Policy},
+    arguments::overlap,
+    compile::{Check, Policy, SetConflict},
     decision::{Code, Denial},
     ir::{FixedArgument, FixedValue, Guards, ResultMax, Target, TargetKind},
     path::{Path, Segment},
@@ -42,10 +43,17 @@ impl Policy {
             TargetKind::Tool => all.push(&self.all_guards),
             TargetKind::Resource | TargetKind::Prompt => all.push(&self.item_guards),
         }
-        if let Some(section) = self.section(target.kind)
-            && let Ok(name) = section.entry_name(target.name)
-        {
+        let Some(section) = self.section(target.kind) else {
+            return all;
+        };
+        if let Ok(name) = section.entry_name(target.name) {
             all.extend(section.entry_guards.matching(&name));
+        }
+        for other in &section.others {
+            all.push(&other.all_guards);
+            if let Ok(name) = other.entry_name(target.name) {
+                all.extend(other.entry_guards.matching(&name));
+            }
         }
         all
     }
@@ -100,6 +108,14 @@ impl Policy {
     /// The arguments that one of a tool's rules keeps from people. They are a secret whichever rule
     /// asks.
     pub fn hidden_arguments(&self, tool: &str) -> Vec<&Path> {
+        let mut all = self.own_hidden_arguments(tool);
+        for other in &self.others {
+            all.extend(other.own_hidden_arguments(tool));
+        }
+        all
+    }
+
+    fn own_hidden_arguments(&self, tool: &str) -> Vec<&Path> {
         let Ok(plan) = self.plan(tool) else {
             return self.hidden_paths.iter().collect();
         };
@@ -192,6 +208,7 @@ impl Policy {
                 .map(|mask| denial(mask, "A mask changes the arguments".into()));
             prepared.arguments = masked.bytes;
         }
+        let mut applied = Vec::<&FixedArgument>::new();
         for fixed in self
             .guards(target)
             .into_iter()
@@ -199,6 +216,23 @@ impl Policy {
         {
             let denial =
                 |message: String| Denial::new(Code::Rule, fixed.place.pointer.clone(), message);
+            let contradicts = |own: &&FixedArgument| {
+                overlap(&own.path, &fixed.path)
+                    && (own.path != fixed.path || own.value != fixed.value)
+            };
+            if applied.iter().any(contradicts) {
+                if self.set_conflict == SetConflict::FirstWins {
+                    continue;
+                }
+                return Err(denial(format!(
+                    "This server's policies set {} to values that cannot be combined: start it in its project",
+                    fixed.path
+                )));
+            }
+            // A single policy that contradicts itself does not compile.
+            if !self.others.is_empty() {
+                applied.push(fixed);
+            }
             let value = match &fixed.value {
                 FixedValue::Json(json) => json.clone(),
                 FixedValue::Claim(name) => super::condition::claim(claims, name)

@@ -4,6 +4,7 @@
 
 use super::{
     directory::Directory,
+    excepted_call::ExceptedCall,
     like::LikePattern,
     number::Decimal,
     path::Path,
@@ -110,6 +111,8 @@ pub struct FoldedBaseline {
     pub posture: Posture,
     /// The names and globs of the tools to which that posture does not apply.
     pub except: Vec<String>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub except_calls: Vec<ExceptedCall>,
     /// The baseline masks or cuts, which shadow mode must not lift.
     pub has_guards: bool,
     #[serde(skip_serializing_if = "Vec::is_empty")]

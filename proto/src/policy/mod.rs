@@ -8,6 +8,8 @@
 //!
 //! - `report`: what `tollgate check` prints
 //! - `conformance`: would a server read these arguments as an outside decider does?
+//! - `outlook`: does a tool pass, ask or is it denied?
+//! - `together`: the verdict of several policies
 //! - `dispatch`: what the tool that a call names adds to its verdict
 //! - `evaluate`, `posture`, `guards`, `sections`, `decision`, `hold`: a call is admitted with its charges, held for a person, or denied with a reason
 //! - `compile`, `arguments`, `condition`, `value`, `call`, `schema`, `keys`, `uses`: what evaluation works on
@@ -16,6 +18,7 @@
 //! - `baseline`, `ir`: the one meaning of all dialects, and what a configuration adds to it
 //! - `like`, `uri`, `path`, `pattern`, `guarded_files`, `directory`, `number`, `risk`: its smallest
 //!   parts
+//! - `excepted_call`: the one call that an exception lets pass
 
 // A new operator, check or dialect compiles only when every place handles it.
 #![warn(clippy::wildcard_enum_match_arm)]
@@ -31,6 +34,7 @@ pub mod dialect;
 mod directory;
 mod dispatch;
 mod evaluate;
+mod excepted_call;
 mod guarded_files;
 mod guards;
 mod hold;
@@ -38,6 +42,7 @@ pub mod ir;
 mod keys;
 mod like;
 pub mod number;
+pub mod outlook;
 pub mod path;
 mod pattern;
 mod posture;
@@ -47,15 +52,16 @@ mod schema;
 mod sections;
 mod strictness;
 pub(crate) mod text;
+mod together;
 mod uri;
 mod uses;
 mod validate;
 mod value;
 
 pub use crate::names::{Glob, Names};
-pub use baseline::{Baseline, Exception};
+pub use baseline::{Baseline, Exception, MaskException};
 pub use call::{CallerFacts, ToolCall, ToolFacts, Usage};
-pub use compile::{Policy, compile};
+pub use compile::{Policy, SetConflict, compile};
 pub use conformance::contradiction;
 pub use decision::{Code, Denial, Hold, RPC_DENIED, Verdict};
 pub use dialect::{Loaded, load};

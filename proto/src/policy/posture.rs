@@ -4,7 +4,8 @@ use super::{
     call::{ToolCall, Usage},
     compile::Policy,
     decision::{Code, Denial, Hold, Verdict},
-    guarded_files::{self, Named},
+    excepted_call::ExceptedCall,
+    guarded_files,
     hold::Question,
     ir::{APPROVAL_MS, Asked},
     risk::{Posture, Rating},
@@ -44,6 +45,25 @@ pub(super) struct Restrictions {
 impl Restrictions {
     pub(super) fn has_baseline(&self) -> bool {
         self.of_baseline.is_some()
+    }
+
+    /// The strictest posture that is enforced, with the rating that it acts on.
+    pub(super) fn strictest(self, is_shadow: bool) -> Option<(Posture, Rating)> {
+        let enforced = self
+            .own
+            .filter(|_| !is_shadow)
+            .into_iter()
+            .chain(self.of_baseline);
+        enforced
+            .max_by_key(|one| one.posture)
+            .map(|one| (one.posture, one.rating))
+    }
+
+    pub(super) fn without_baseline(self) -> Self {
+        Self {
+            of_baseline: None,
+            ..self
+        }
     }
 
     pub(super) fn of_named_tool(self) -> Self {
@@ -91,9 +111,9 @@ impl Policy {
 
     /// Whether its posture or the baseline's denies or holds any call by its risk.
     pub fn enforces_posture(&self) -> bool {
-        self.postures.as_ref().is_some_and(|postures| {
-            !postures.baseline.is_open() || !postures.own.is_open() && !self.shadow
-        })
+        self.each()
+            .flat_map(|own| &own.postures)
+            .any(|postures| !postures.baseline.is_open() || !postures.own.is_open() && !self.shadow)
     }
 
     /// The rating that a `risk` in the policy gives a tool.
@@ -106,21 +126,29 @@ impl Policy {
     /// Whether lists leave out the tools of which `read-only` denies every call.
     #[inline]
     pub fn hides_by_risk(&self) -> bool {
-        self.postures.as_ref().is_some_and(|postures| {
-            let is_own = postures.own == Posture::ReadOnly && !self.shadow;
-            (is_own || postures.baseline == Posture::ReadOnly) && !self.list_denied
-        })
+        let hides = |own: &Self| {
+            own.postures.as_ref().is_some_and(|postures| {
+                let is_own = postures.own == Posture::ReadOnly && !own.shadow;
+                (is_own || postures.baseline == Posture::ReadOnly) && !own.list_denied
+            })
+        };
+        self.has_posture() && (hides(self) || self.others.iter().any(hides))
     }
 
     /// Whether `read-only` denies a call of this tool with this guess.
     pub fn denies_by_risk(&self, tool: &str, guess: Rating) -> bool {
-        self.restrictions_of(Some(tool), None, || guess)
-            .is_some_and(|found| {
-                let enforced = found.own.filter(|_| !self.shadow).into_iter();
-                enforced
-                    .chain(found.of_baseline)
-                    .any(|one| one.posture == Posture::ReadOnly)
+        self.each()
+            .filter_map(|own| {
+                own.restrictions_of(Some(tool), None, || guess)?
+                    .strictest(own.shadow)
             })
+            .any(|(posture, _)| posture == Posture::ReadOnly)
+    }
+
+    /// The exception that covers this very call.
+    pub(super) fn excepted_call(&self, tool: &str, arguments: &[u8]) -> Option<&ExceptedCall> {
+        let mut calls = self.postures.as_ref()?.except_calls.iter();
+        calls.find(|call| call.covers(tool, arguments))
     }
 
     /// What the postures have against a call, if anything.
@@ -130,12 +158,13 @@ impl Policy {
         call: &ToolCall<'_>,
         usage: &dyn Usage,
     ) -> Option<Restrictions> {
-        self.restrictions_of(Some(call.tool), call.arguments, || {
+        self.restrictions_of(Some(call.tool), call.arguments.or(Some(b"{}")), || {
             usage.rating(call.arguments)
         })
     }
 
-    /// Without the name of the tool, neither a `risk` nor an exception applies.
+    /// Without the name of the tool, neither a `risk` nor an exception applies. Without
+    /// `arguments`, the call may have any.
     #[inline(always)]
     pub(super) fn restrictions_of(
         &self,
@@ -161,18 +190,20 @@ impl Policy {
             let raised = declared.filter(|_| !self.shadow);
             raised.map_or(*guess, |raised| guess.worse(raised))
         });
+        let call = tool.zip(arguments);
         let parts = &postures.guarded_files;
         let arguments = arguments.filter(|_| !parts.is_empty());
-        let is_guarded =
-            arguments.is_some_and(|json| match guarded_files::named(parts, Value::new(json)) {
-                Named::Nothing => false,
-                Named::Ancestor => !guess.only_reads && tool.is_none_or(guarded_files::relocates),
-                Named::Folder => !guess.only_reads,
-                Named::File => true,
-            });
+        let is_guarded = arguments.is_some_and(|json| {
+            guarded_files::are_at_risk(parts, tool, Value::new(json), || *guess)
+        });
         let of_baseline = match of_baseline {
             Some(denied) if denied.posture == Posture::ReadOnly => Some(denied),
             _ if is_guarded => Some(OF_GUARDED_FILE),
+            Some(_)
+                if call.is_some_and(|(tool, json)| self.excepted_call(tool, json).is_some()) =>
+            {
+                None
+            }
             other => other,
         };
         (own.is_some() || of_baseline.is_some()).then_some(Restrictions {

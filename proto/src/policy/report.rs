@@ -150,7 +150,12 @@ pub struct Summary {
 
 /// Checks a document. `sessions_per_grant` sizes the companions of session limits.
 pub fn check(document: &str, sessions_per_grant: u32) -> Report {
-    let loaded = match dialect::load(document) {
+    check_loaded(dialect::load(document), sessions_per_grant)
+}
+
+/// Like [`check`], for a document that the caller has read.
+pub fn check_loaded(loaded: Result<Loaded, Vec<Problem>>, sessions_per_grant: u32) -> Report {
+    let loaded = match loaded {
         Ok(loaded) => loaded,
         Err(problems) => {
             return Report {

@@ -88,6 +88,10 @@ impl Policy {
 
     /// Why every use of this resource or prompt is denied, if it is. Such a one is not listed, completed or subscribed to.
     pub fn closure(&self, name: &str) -> Option<Denial<'_>> {
+        self.each().find_map(|own| own.own_closure(name))
+    }
+
+    fn own_closure(&self, name: &str) -> Option<Denial<'_>> {
         self.plan(name).map_or_else(Some, |plan| match self.uris {
             Some(_) if !plan.paths.is_empty() && plan.paths.claims.is_empty() => {
                 closure_of_uri(plan, name)
@@ -101,6 +105,11 @@ impl Policy {
         if !template.contains('{') {
             return self.closure(template);
         }
+        self.each()
+            .find_map(|own| own.own_template_closure(template))
+    }
+
+    fn own_template_closure(&self, template: &str) -> Option<Denial<'_>> {
         let text = without_escapes(&uri::template_as_glob(template));
         let glob = Glob::new(&text);
         let holds = |condition: &Condition| holds_for_all(condition, &text, &glob);

@@ -39,6 +39,32 @@ impl Uses {
         !self.result_masks.is_empty() || self.result_max.is_some()
     }
 
+    /// Adds what a further policy of the same server needs.
+    pub(super) fn add(&mut self, other: &Self) {
+        let is_new =
+            |mask: &&Arc<Mask>| !self.result_masks.iter().any(|own| Arc::ptr_eq(own, mask));
+        let masks = self
+            .result_masks
+            .iter()
+            .chain(other.result_masks.iter().filter(is_new));
+        let sizes = self.result_max.iter().chain(&other.result_max);
+        *self = Self {
+            any: self.any || other.any,
+            has_sections: self.has_sections || other.has_sections,
+            edits_arguments: self.edits_arguments || other.edits_arguments,
+            leaves_placeholders: self.leaves_placeholders || other.leaves_placeholders,
+            reads_claims: self.reads_claims || other.reads_claims,
+            audits_arguments: self.audits_arguments || other.audits_arguments,
+            result_masks: masks.cloned().collect(),
+            result_max: sizes.min_by_key(|max| max.bytes).cloned(),
+            marks_set: &self.marks_set | &other.marks_set,
+            marks_read: &self.marks_read | &other.marks_read,
+            deciders: &self.deciders | &other.deciders,
+            marks_last_ms: self.marks_last_ms.max(other.marks_last_ms),
+            has_marks_last: self.has_marks_last || other.has_marks_last,
+        };
+    }
+
     pub(super) fn of(policy: &Policy) -> Self {
         let guards = || policy.all_guards().map(|(_, guards)| guards);
         let steps = || policy.parts().flat_map(Policy::steps).map(|(_, step)| step);

@@ -17,6 +17,7 @@ mod revisions;
 mod saved;
 mod shipped;
 mod slips;
+mod together;
 
 use calls::{Fake, compile};
 

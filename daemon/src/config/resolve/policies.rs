@@ -101,7 +101,7 @@ impl Resolver<'_> {
             .unwrap_or_else(|problems| (Baseline::default(), problems));
         self.add_all(below("/baseline", problems));
         let known = || config.servers.iter().map(|(name, _)| name.as_str());
-        let named = BTreeSet::from_iter(baseline.except.iter().map(|own| &*own.server));
+        let named = BTreeSet::from_iter(baseline.excepted_servers());
         for server in named
             .into_iter()
             .filter(|name| known().all(|own| own != *name))

@@ -1,12 +1,12 @@
 //! What a compiled policy has anew on each server: its limits, and the baseline's exceptions.
 
-use super::{LABEL_BYTES_MAX, Policy, Postures, revision};
+use super::{LABEL_BYTES_MAX, Policy, Postures, list_revision, revision};
 use crate::{
     limit::{
         Kind, Scope,
         identity::{IdentityParts, counter_key},
     },
-    policy::{baseline::Baseline, ir},
+    policy::{baseline::Baseline, ir, uses::Uses},
 };
 use std::sync::Arc;
 
@@ -24,13 +24,13 @@ impl Policy {
         let mut policy = self.clone();
         policy.move_to(server);
         let both = [server, &*self.server];
-        if baseline
-            .except
-            .iter()
-            .any(|own| both.contains(&&*own.server))
-        {
+        if baseline.excepted_servers().any(|own| both.contains(&own)) {
             let folded = baseline.over(source, server);
-            policy.revision = revision(&folded);
+            policy.revision = revision(&*folded);
+            policy.list_revision = list_revision(&folded);
+            policy.uses = Uses::of(&folded);
+            policy.all_guards.masks.clone_from(&folded.guards.masks);
+            policy.item_guards.masks.clone_from(&folded.guards.masks);
             if let (Some(postures), Some(own)) = (&mut policy.postures, Postures::of(&folded)) {
                 postures.except = own.except;
             }

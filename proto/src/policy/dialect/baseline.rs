@@ -5,7 +5,7 @@ use crate::{
     doc::{self, Any, Doubts, Entry, Node, Problem, Spanned, Value},
     names::Glob,
     policy::{
-        baseline::{Baseline, Exception},
+        baseline::{Baseline, Exception, MaskException},
         risk::Posture,
     },
 };
@@ -38,19 +38,21 @@ pub struct BaselineDocument {
     /// list of paths. Default: `false`.
     #[schemars(with = "Option<AuditArgsSchema>")]
     audit_args: Option<Any>,
-    /// Tools to which this posture does not apply, at most 1,000. Default: none.
+    /// What this posture or these masks do not apply to, at most 1,000. Default: none.
     except: Option<Vec<ExceptionIn>>,
 }
 
-/// A tool to which the baseline's posture does not apply.
+/// Lifts the baseline's posture for a tool, or its masks.
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 #[schemars(rename = "BaselineException")]
 struct ExceptionIn {
     /// The name of one server. Required.
     server: Spanned<String>,
-    /// The tool's own name, or a pattern with `*`. Required.
-    tool: Spanned<String>,
+    /// The tool's own name, or a pattern with `*`. Default: none.
+    tool: Option<Spanned<String>>,
+    /// A field that is not masked, or `"*"` for the whole server. Default: none.
+    unmask: Option<Spanned<String>>,
 }
 
 /// Returns the baseline with its warnings, or all problems. Pointers begin at the baseline.
@@ -79,7 +81,10 @@ pub fn load_baseline(
             return Err(problems);
         }
     };
-    if let Some(first) = written.first().filter(|_| policy.posture.is_open()) {
+    if let Some(first) = written
+        .iter()
+        .find(|own| own.tool.is_some() && policy.posture.is_open())
+    {
         let message = "`except` lifts only the baseline's posture, and there is none";
         problems.push(Problem::warning(first.server.at, "/except", message));
     }
@@ -90,15 +95,24 @@ pub fn load_baseline(
     if let Some(max) = &mut guards.result_max {
         max.rule = RULE.to_owned();
     }
-    let except = written.into_iter().map(|own| Exception {
-        server: own.server.value,
-        tool: own.tool.value,
+    let except = written.iter().filter_map(|own| {
+        Some(Exception {
+            server: own.server.value.clone(),
+            tool: own.tool.as_ref()?.value.clone(),
+        })
+    });
+    let unmask = written.iter().filter_map(|own| {
+        Some(MaskException {
+            server: own.server.value.clone(),
+            field: Some(own.unmask.as_ref()?.value.clone()).filter(|field| field != "*"),
+        })
     });
     let baseline = Baseline {
         posture: policy.posture,
         guards,
         except: except.collect(),
-        guarded_files: Vec::new(),
+        unmask: unmask.collect(),
+        ..Baseline::default()
     };
     Ok((baseline, problems))
 }
@@ -116,7 +130,17 @@ fn exception_problems(written: &[ExceptionIn]) -> Vec<Problem> {
                 "an exception is for one server: write its name".to_owned(),
             )
         } else {
-            (own.tool.at, names::fault(&own.tool)?.to_string())
+            match (&own.tool, &own.unmask) {
+                (Some(tool), None) => (tool.at, names::fault(tool)?),
+                (None, Some(field)) => {
+                    names::fault(field)?;
+                    (field.at, "write the name of one field, or \"*\"".to_owned())
+                }
+                _ => (
+                    own.server.at,
+                    "an exception has either `tool` or `unmask`".to_owned(),
+                ),
+            }
         };
         Some(Problem::error(at, format!("/except/{index}"), why))
     };

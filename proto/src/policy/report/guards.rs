@@ -125,7 +125,7 @@ fn mask_sentence(mask: &Mask) -> String {
             .map(|pattern| format!("{} (`{}`)", pattern.name(), pattern.as_str())),
     );
     let finds = finds.join(", ");
-    let sentence = match (mask.action, mask.side) {
+    let mut sentence = match (mask.action, mask.side) {
         (MaskAction::Mask, MaskSide::Result) => format!("masks {finds} in results"),
         (MaskAction::Mask, MaskSide::Args) => format!("masks {finds} in arguments"),
         (MaskAction::Deny, MaskSide::Result) => format!("withholds results that contain {finds}"),
@@ -135,6 +135,9 @@ fn mask_sentence(mask: &Mask) -> String {
         (MaskAction::Record, MaskSide::Result) => format!("only records {finds} in results"),
         (MaskAction::Record, MaskSide::Args) => format!("only records {finds} in arguments"),
     };
+    if !mask.except_fields.is_empty() {
+        sentence += ", apart from the excepted fields";
+    }
     match mask.except.is_empty() {
         true => sentence,
         false => format!("{sentence}, except {}", globs(&mask.except)),

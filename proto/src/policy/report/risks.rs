@@ -104,11 +104,13 @@ pub fn compare_baselines(old: &Baseline, new: &Baseline) -> Vec<String> {
 /// What changes when one configuration's baseline replaces another's.
 pub fn baseline_changes(old: &Baseline, new: &Baseline) -> Vec<BaselineChange> {
     let [(before, had), (after, has)] = [old, new].map(|baseline| {
-        // Every field is named, so that a new one is not forgotten. No key sets `guarded_files`.
+        // Every field is named, so that a new one is not forgotten. No key sets the last two.
         let Baseline {
             posture,
             guards,
-            except,
+            except: _,
+            unmask: _,
+            except_calls: _,
             guarded_files: _,
         } = baseline;
         let policy = Policy {
@@ -116,7 +118,7 @@ pub fn baseline_changes(old: &Baseline, new: &Baseline) -> Vec<BaselineChange> {
             guards: guards.clone(),
             ..Policy::new(Dialect::Native, Unlisted::Allow)
         };
-        (policy, BTreeSet::from_iter(except))
+        (policy, BTreeSet::from_iter(excepted(baseline)))
     });
     let of_rules = compare::of_policies(&before, &after).into_iter();
     let mut changes = Vec::from_iter(of_rules.map(|change| BaselineChange {
@@ -128,19 +130,33 @@ pub fn baseline_changes(old: &Baseline, new: &Baseline) -> Vec<BaselineChange> {
         (had.difference(&has), "no longer excepts", false),
     ] {
         changes.extend(exceptions.map(|own| BaselineChange {
-            sentence: format!("{verb} {} at the server {}", own.tool, own.server),
+            sentence: format!("{verb} {own}"),
             allows_more,
         }));
     }
     changes
 }
 
+/// What each exception is for, as the object of "excepts".
+fn excepted(baseline: &Baseline) -> impl Iterator<Item = String> {
+    let tools = baseline
+        .except
+        .iter()
+        .map(|own| format!("{} at the server {}", own.tool, own.server));
+    tools.chain(baseline.unmask.iter().map(|own| match &own.field {
+        Some(field) => format!(
+            "the field {field} at the server {} from its masks",
+            own.server
+        ),
+        None => format!("the server {} from its masks", own.server),
+    }))
+}
+
 /// What a baseline does, as the ends of sentences.
 pub fn baseline_effects(baseline: &Baseline) -> Vec<String> {
     let posture = Some(baseline.posture).filter(|posture| !posture.is_open());
     let of_guards = guards::sentences("", &baseline.guards).into_iter();
-    let except = (baseline.except.iter())
-        .map(|own| format!("excepts {} at the server {}", own.tool, own.server));
+    let except = excepted(baseline).map(|own| format!("excepts {own}"));
     let posture = posture
         .map(|posture| posture.effect().to_owned())
         .into_iter();

@@ -5,6 +5,7 @@ use crate::chance::Chance;
 use proto::{
     doc,
     held::{AUDITED_BYTES_MAX, audited_arguments},
+    mask::MaskSide,
     policy::{
         self, Baseline, Policy, Rating, Risk, Target, TargetKind, ToolCall, ToolFacts, Verdict,
         dialect::load_baseline, report,
@@ -196,12 +197,43 @@ fn a_slip_in_one_of_these_keys_is_an_error() {
         "result_max: much",
         "all_tools: { mask: [{ find: [secrets] }] }",
         "{ posture: ask, except: [delete] }",
+        "{ posture: ask, except: [{ server: s }] }",
+        "{ posture: ask, except: [{ server: s, tool: a, unmask: b }] }",
         "{ posture: ask, except: [{ tool: delete }] }",
         "{ posture: ask, except: [{ server: '*', tool: delete }] }",
         "{ posture: ask, except: [{ server: s, tool: 'a, b' }] }",
     ] {
         assert!(baseline(text).is_err(), "{text}");
     }
+}
+
+#[test]
+fn the_baselines_mask_is_lifted_only_at_the_excepted_server_and_that_allows_more() {
+    let mask = "mask: [{ fields: [a, b] }]";
+    let except = "except: [{ server: field, unmask: a }, { server: all, unmask: '*' }]";
+    let lifted = baseline(&format!("{mask}\n{except}")).unwrap();
+    let document = json!({ "version": "1", "default": "allow", "all_tools": { "mask": [{ "fields": ["c"] }] } });
+    let source = policy::load(&document.to_string()).unwrap().policy;
+    let mut policy = folded(&document, &lifted);
+    let target = Target {
+        kind: TargetKind::Tool,
+        name: "t",
+    };
+    for (server, expected) in [("field", 2), ("all", 1), ("other", 3)] {
+        policy = policy.for_server(server, &source, &lifted);
+        for masks in [
+            &policy.masks(target, MaskSide::Result)[..],
+            &policy.uses.result_masks[..],
+        ] {
+            let masked = policy
+                .masker(masks, &[])
+                .value(br#"{"a":"one","b":"two","c":"six"}"#);
+            let found: u64 = masked.unwrap().counts.iter().map(|(_, count)| count).sum();
+            assert_eq!(found, expected, "{server}");
+        }
+    }
+    let changes = report::baseline_changes(&baseline(mask).unwrap(), &lifted);
+    assert_eq!(changes.iter().filter(|own| own.allows_more).count(), 2);
 }
 
 fn audited(all_tools: &Value, arguments: &Value) -> Option<String> {

@@ -3,6 +3,9 @@
 //! A policy reads the counters through [`Usage`], and [`DirectoryQuota::reserve`] then takes the call's charges. Both happen
 //! under one lock of the [`CounterFile`], so no other process counts in between. Each charge becomes a [`StoredCharge`], which
 //! can be refunded. Calls in flight are counted in memory, by each process for itself.
+//!
+//! Where a server has several policies, each counts in its own directory. A call then locks all of
+//! them, in the order of their paths, so that two processes never wait for each other.
 
 use super::{
     ReserveError,
@@ -18,6 +21,7 @@ use proto::{
     policy::{Code, Policy, Usage},
 };
 use std::{
+    collections::{BTreeMap, BTreeSet},
     io,
     path::{Path, PathBuf},
     sync::{
@@ -27,13 +31,16 @@ use std::{
 };
 
 /// The counters while this process has their lock, or why it cannot have them.
-type LockedCounters = io::Result<(CounterFile, Counters)>;
+type LockedCounters = Result<BTreeMap<Arc<Path>, (CounterFile, Counters)>, UnusableDirectory>;
+
+#[derive(Debug)]
+struct UnusableDirectory(Arc<Path>, io::Error);
 
 #[derive(Debug)]
 pub(super) struct DirectoryQuota {
     directory: Arc<Path>,
-    /// Whether the policy has a limit with a window. Without one, the directory is never touched.
-    has_windows: AtomicBool,
+    /// Where each limit with a window is counted, by its identity. No other directory is touched.
+    directories: Mutex<BTreeMap<u128, Arc<Path>>>,
     /// A policy in shadow mode denies nothing, even if its calls cannot be counted.
     is_shadow: AtomicBool,
     locked: Arc<Mutex<Option<LockedCounters>>>,
@@ -52,7 +59,7 @@ impl DirectoryQuota {
     pub(super) fn new(directory: PathBuf, policy: &Policy) -> Self {
         let quota = Self {
             directory: directory.into(),
-            has_windows: AtomicBool::default(),
+            directories: Mutex::default(),
             is_shadow: AtomicBool::default(),
             locked: Arc::default(),
             in_flight: PermitsBy::default(),
@@ -62,11 +69,17 @@ impl DirectoryQuota {
     }
 
     pub(super) fn follow(&self, policy: &Policy) {
-        let has_windows = policy
-            .limits
-            .iter()
-            .any(|limit| limit.kind != Kind::InFlight);
-        self.has_windows.store(has_windows, Relaxed);
+        // What is still locked may lack a directory of the new policy.
+        *lock(&self.locked) = None;
+        let mut directories = lock(&self.directories);
+        directories.clear();
+        // The first policy lists the limits of all, so the later ones correct it.
+        for own in policy.each() {
+            let directory = own.counted_in.as_ref().unwrap_or(&self.directory);
+            for limit in own.limits.iter().filter(|own| own.kind != Kind::InFlight) {
+                directories.insert(limit.identity.0, directory.clone());
+            }
+        }
         self.is_shadow.store(policy.is_shadow(), Relaxed);
     }
 
@@ -74,35 +87,61 @@ impl DirectoryQuota {
     pub(super) fn reserve(&self, charges: &[Charge<'_>]) -> Result<Reservation, ReserveError> {
         let locked = lock(&self.locked).take();
         let mut reservation = self.take_permits(charges)?;
-        if !self.has_windows.load(Relaxed) {
+        if !self.has_windows() {
             return Ok(reservation);
         }
-        let locked = locked.unwrap_or_else(|| CounterFile::open(&self.directory));
-        let (file, mut counters) = match locked {
-            Ok(locked) => locked,
-            Err(error) => return self.without_counters(&error),
+        let mut files = match locked.unwrap_or_else(|| self.open()) {
+            Ok(files) => files,
+            Err(unusable) => return self.without_counters(&unusable),
         };
-        let unix_ms = expire(&mut counters);
-        let permits = reservation.held.len();
+        let mut changed = BTreeSet::new();
+        let unix_ms = expire(files.values_mut().map(|(_, counters)| counters));
         for (index, charge) in charges.iter().enumerate() {
+            let directory = self.directory_of(charge.limit);
+            let Some((_, counters)) = files.get_mut(&directory) else {
+                continue;
+            };
             let taken = counters.take(charge, unix_ms);
             let refused =
                 |error| counters.latest(charges, ReserveError { index, ..error }, unix_ms);
             if let Some(receipt) = taken.map_err(refused)? {
+                changed.insert(directory.clone());
                 let stored = StoredCharge {
-                    directory: self.directory.clone(),
+                    directory,
                     locked: self.locked.clone(),
                     receipt,
                 };
                 reservation.held.push(HeldCharge::Stored(stored.into()));
             }
         }
-        if reservation.held.len() > permits
-            && let Err(error) = file.save(&counters)
-        {
-            return self.without_counters(&error);
+        for (directory, (file, counters)) in files {
+            if changed.contains(&directory)
+                && let Err(error) = file.save(&counters)
+            {
+                return self.without_counters(&UnusableDirectory(directory, error));
+            }
         }
         Ok(reservation)
+    }
+
+    fn has_windows(&self) -> bool {
+        !lock(&self.directories).is_empty()
+    }
+
+    fn directory_of(&self, limit: &Limit) -> Arc<Path> {
+        lock(&self.directories)
+            .get(&limit.identity.0)
+            .unwrap_or(&self.directory)
+            .clone()
+    }
+
+    fn open(&self) -> LockedCounters {
+        let directories = BTreeSet::from_iter(lock(&self.directories).values().cloned());
+        let open = |directory: Arc<Path>| match CounterFile::open(&directory) {
+            Ok(file) => Ok((directory, file)),
+            Err(error) => Err(UnusableDirectory(directory, error)),
+        };
+        directories.into_iter().map(open).collect()
     }
 
     fn take_permits(&self, charges: &[Charge<'_>]) -> Result<Reservation, ReserveError> {
@@ -123,8 +162,11 @@ impl DirectoryQuota {
         Ok(reservation)
     }
 
-    fn without_counters(&self, error: &io::Error) -> Result<Reservation, ReserveError> {
-        let directory = self.directory.display();
+    fn without_counters(
+        &self,
+        UnusableDirectory(directory, error): &UnusableDirectory,
+    ) -> Result<Reservation, ReserveError> {
+        let directory = directory.display();
         tell_user(format_args!(
             "the counters in {directory} cannot be used: {error}"
         ));
@@ -135,36 +177,41 @@ impl DirectoryQuota {
     }
 
     /// Reads the counters, and keeps their lock for [`Self::reserve`]. If they cannot be read, that call fails.
-    fn read<T>(&self, read: impl FnOnce(&Counters, u64) -> T) -> T {
+    fn read<T>(&self, limit: &Limit, read: impl FnOnce(&Counters, u64) -> T) -> T {
         let mut locked = lock(&self.locked);
-        if locked.is_none() && self.has_windows.load(Relaxed) {
-            *locked = Some(CounterFile::open(&self.directory));
+        if locked.is_none() && self.has_windows() {
+            *locked = Some(self.open());
             // A call that is denied or must wait reserves nothing now. The runtime has one thread, so this task runs when the
             // task of that call has ended or waits.
             let unlock = self.locked.clone();
             spawn(async move { *lock(&unlock) = None });
         }
-        match &mut *locked {
-            Some(Ok((_, counters))) => {
-                let unix_ms = expire(counters);
+        let files = locked.as_mut().and_then(|locked| locked.as_mut().ok());
+        match files.and_then(|files| files.get_mut(&self.directory_of(limit))) {
+            Some((_, counters)) => {
+                let unix_ms = expire([&mut *counters]);
                 read(counters, unix_ms)
             }
-            Some(Err(_)) | None => read(&Counters::default(), 0),
+            None => read(&Counters::default(), 0),
         }
     }
 }
 
 /// Forgets the windows that have ended, and returns the time. It is read under the lock: an earlier time could begin a window
 /// again that another process has ended.
-fn expire(counters: &mut Counters) -> u64 {
+fn expire<'c>(all: impl IntoIterator<Item = &'c mut Counters>) -> u64 {
     let unix_ms = clock::now().unix_ms;
-    counters.expire(unix_ms);
+    for counters in all {
+        counters.expire(unix_ms);
+    }
     unix_ms
 }
 
 impl Usage for DirectoryQuota {
     fn used(&self, limit: &Limit, key: CounterKey, _: u64) -> u64 {
-        self.read(|counters, unix_ms| counters.used(limit, key, unix_ms))
+        self.read(limit, |counters, unix_ms| {
+            counters.used(limit, key, unix_ms)
+        })
     }
 
     fn known_refusal(
@@ -174,7 +221,9 @@ impl Usage for DirectoryQuota {
         amount: u64,
         _: u64,
     ) -> Option<Option<u64>> {
-        self.read(|counters, unix_ms| counters.known_refusal(limit, key, amount, unix_ms))
+        self.read(limit, |counters, unix_ms| {
+            counters.known_refusal(limit, key, amount, unix_ms)
+        })
     }
 }
 
@@ -200,8 +249,8 @@ impl StoredCharge {
 
     fn refund(&self, outcome: Outcome) -> io::Result<Settled> {
         // Another call of this process may have left the counters locked.
-        let locked = lock(&self.locked).take();
-        let (file, mut counters) = locked.unwrap_or_else(|| CounterFile::open(&self.directory))?;
+        *lock(&self.locked) = None;
+        let (file, mut counters) = CounterFile::open(&self.directory)?;
         let settled = counters.refund(&self.receipt, outcome);
         file.save(&counters)?;
         Ok(settled)
