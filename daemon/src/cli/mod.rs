@@ -38,6 +38,7 @@ mod person;
 pub mod policy;
 mod remote;
 mod resources;
+mod rule_files;
 pub mod schema;
 pub mod serve;
 pub mod server;
@@ -93,7 +94,7 @@ pub enum Command {
     Login(login::LoginArgs),
     /// Sign out of such a server
     Logout(login::LogoutArgs),
-    /// List the tools of a server, with their arguments
+    /// List a server's tools; for a protected one, whether each passes, asks or is denied
     #[command(after_help = tools::EXAMPLES)]
     Tools(tools::ToolsArgs),
     /// Check configuration and policy files, or show what a policy decides about one call
@@ -139,10 +140,10 @@ pub enum Command {
     /// Print the JSON Schemas of the files, or the OpenAPI document
     #[command(after_help = schema::EXAMPLES)]
     Schema(schema::SchemaArgs),
-    /// Print a link to a running gateway's dashboard
+    /// Print a link to the dashboard of your protected servers, or of a gateway
     #[command(after_help = dashboard::EXAMPLES)]
     Dashboard(dashboard::DashboardArgs),
-    /// Show a running gateway's state
+    /// Show what is protected, what is not and every exception, or a gateway's state
     Status(status::StatusArgs),
     /// Show who called what, what was denied, and who changed what
     #[command(after_help = audit::EXAMPLES)]
@@ -165,7 +166,7 @@ pub enum Command {
     /// Show the name and the role that a gateway knows you by
     #[command(after_help = person::WHOAMI_EXAMPLES)]
     Whoami(person::WhoamiArgs),
-    /// Show and change a running gateway's limits
+    /// Show what is used of limits, and change a gateway's counters
     Limits(limits::LimitsArgs),
     /// Form a cluster, show its state, and repair it
     Cluster(cluster::ClusterArgs),

@@ -16,6 +16,7 @@ mod arguments;
 mod convert;
 pub mod draft;
 mod merge;
+mod outcome;
 mod posture;
 pub mod recorded_use;
 mod row;
@@ -24,6 +25,7 @@ mod setting;
 mod span;
 mod switch;
 mod text;
+mod top_list;
 mod value;
 mod write;
 
@@ -32,6 +34,7 @@ pub use merge::merge;
 pub use row::{Action, Condition, Effect, Limit, Row, Rule};
 pub use section::{ALL_TOOLS, PolicySection};
 pub use setting::SettingKey;
+pub use top_list::TopList;
 pub use write::{Field, Refusal};
 
 use proto::{

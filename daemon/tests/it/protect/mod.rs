@@ -1,7 +1,11 @@
 //! `tollgate protect` (docs/src/protect.md).
 
+mod as_direct;
+mod commands;
 mod dashboard;
+mod exceptions;
 mod files;
 mod remote;
 mod repositories;
 mod running;
+mod startup;

@@ -111,6 +111,30 @@ fn outside_its_project_a_server_gets_all_restrictions_and_no_exception() {
 }
 
 #[test]
+fn each_of_several_policies_counts_its_whole_limit_in_its_own_state() {
+    let laptop = Laptop::of(SHOP, &json!({}));
+    for (folder, name, max) in [("home/shop", "ech*", 3), ("home/blog", "echo", 4)] {
+        let limit = format!("{{ counter: calls, max: {max}, window: day }}");
+        laptop.write(&format!("{folder}/name"), folder);
+        add_repository(
+            &laptop,
+            folder,
+            &format!("tools: {{ '{name}': {{ limits: [{limit}] }} }}"),
+        );
+    }
+    let passing = |wrap: Piped| {
+        let mut wrap = wrap.initialized();
+        (0..5)
+            .filter(|_| code(&wrap.call("echo", &json!({ "message": "a" }))).is_none())
+            .count()
+    };
+    let entry = &laptop.json(SHOP)["mcpServers"]["demo"];
+    assert_eq!(passing(laptop.start_entry("home", entry)), 3);
+    assert_eq!(passing(laptop.start("home/shop")), 0);
+    assert_eq!(passing(laptop.start("home/blog")), 1);
+}
+
+#[test]
 fn a_server_whose_possible_policies_contradict_each_other_starts_and_says_so() {
     let laptop = Laptop::of(SHOP, &json!({}));
     for name in ["shop", "blog"] {

@@ -152,3 +152,16 @@ fn the_list_of_servers_and_an_exception_with_a_target_apply() {
         assert_eq!(code(&of_user.call(tool, &json!({}))), None, "{tool}");
     }
 }
+
+#[test]
+fn an_earlier_exception_is_revoked_in_its_own_file() {
+    let (laptop, _) = laptop_with("protect-e75d3df");
+    let mut wrap = laptop.start("home/shop").initialized();
+    laptop
+        .protect("--revoke demo-p057c71b7/delete_customer")
+        .unwrap();
+    assert_eq!(
+        code(&wrap.call("delete_customer", &json!({}))),
+        Some("approval")
+    );
+}

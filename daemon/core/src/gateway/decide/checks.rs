@@ -160,6 +160,7 @@ impl<'a> Checks<'a> {
         }
         let (charges, shadow) = match &mut verdict {
             Verdict::Deny(denial) => {
+                recorder.rule_message(denial);
                 let (call, usage) = ((&subject, id), limiter.usage());
                 let may_be_other_grants = matches!(
                     denial.code,

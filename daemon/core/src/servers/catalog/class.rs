@@ -58,6 +58,17 @@ pub enum ToolClass {
     Financial,
 }
 
+impl ToolDefinition {
+    /// Whether it is guessed to run a text of its caller's choice, such as a command or a statement.
+    pub fn runs_any_code(&self) -> bool {
+        Signs::of(self).is_none_or(|signs| {
+            let mut classes = signs.arguments.iter().map(|own| own.class_of_text);
+            classes.any(|class| matches!(class, Some(Execute | Destructive)))
+                || signs.arguments.is_empty() && signs.by_name() == Some(Execute)
+        })
+    }
+}
+
 impl ToolClass {
     /// A tool whose definition cannot be read counts as destructive, so that no draft allows it.
     pub fn of(tool: &ToolDefinition) -> Self {

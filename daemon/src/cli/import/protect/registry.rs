@@ -7,7 +7,7 @@ use super::{
     first_format,
     located::{Candidates, LocatedEntry},
     repository::{Project, RootCommit},
-    server::{Identity, ProtectedServer, Scope, Target, home, protected_states},
+    server::{Identity, ProtectedServer, Scope, StartedSetup, Target, home, protected_states},
 };
 use crate::{
     cli::import::{
@@ -28,7 +28,7 @@ const VERSION: u32 = 1;
 #[derive(Serialize, Deserialize)]
 pub(super) struct Registry {
     version: u32,
-    /// The key of the hashes in targets. Files of exceptions may be shared, and this one is not.
+    /// The key of the hashes in targets. The files of servers may be shared, and this one is not.
     key: [u8; 32],
     pub servers: Vec<ProtectedServer>,
     /// The servers as they were read.
@@ -57,6 +57,8 @@ pub(super) struct Applicable {
     pub servers: Vec<ProtectedServer>,
     /// `None`: it is not certain which entry has started it, so no exception holds.
     pub target: Option<Target>,
+    /// All servers of the user at that time.
+    pub listed: Vec<ProtectedServer>,
 }
 
 impl Registry {
@@ -211,7 +213,50 @@ impl Registry {
         Applicable {
             servers: all.iter().map(|&at| self.servers[at].clone()).collect(),
             target,
+            listed: self.servers.clone(),
         }
+    }
+
+    /// The protected entries that a server has now.
+    pub(super) fn present_entries(&mut self, server: &ProtectedServer) -> Vec<Membership> {
+        // Of several servers of one entry, only the first has its location.
+        let named = self.servers.iter().filter(|own| own.name == server.name);
+        let entries = Vec::from_iter(
+            named
+                .flat_map(|own| &own.locations)
+                .flat_map(|own| own.entries(&server.name)),
+        );
+        let mut all = Vec::from_iter(entries.iter().map(|entry| self.enter(entry)));
+        all.retain(|found| {
+            found
+                .own
+                .iter()
+                .any(|&at| self.servers[at].label == server.label)
+        });
+        all
+    }
+
+    /// The same server with what this list has learnt since.
+    pub(super) fn updated<'s>(&'s self, server: &'s ProtectedServer) -> &'s ProtectedServer {
+        self.servers
+            .iter()
+            .find(|own| own.label == server.label)
+            .unwrap_or(server)
+    }
+
+    /// How an entry, as it is written now, was last started.
+    pub(super) fn last_setup(
+        &self,
+        found: &Membership,
+    ) -> Option<(&ProtectedServer, &StartedSetup)> {
+        found.own.iter().find_map(|&at| {
+            let server = &self.servers[at];
+            let setup = server
+                .setups
+                .iter()
+                .rfind(|own| own.target.entry == found.entry_hash)?;
+            Some((server, setup))
+        })
     }
 
     /// The servers to which an entry belongs, the closest first.
@@ -297,9 +342,30 @@ impl Registry {
 }
 
 impl ProtectedServer {
-    /// None if their list cannot be read, which `protect` and `wrap` report.
-    pub(in crate::cli) fn all() -> Vec<Self> {
-        Registry::load().map_or_else(|_| Vec::new(), |registry| registry.servers)
+    pub(in crate::cli) fn all() -> anyhow::Result<Vec<Self>> {
+        Ok(Registry::load()?.servers)
+    }
+
+    /// All servers, sorted by their titles. A title is a name, with that of the project if another
+    /// server has the same.
+    pub(in crate::cli) fn titled() -> anyhow::Result<Vec<(String, Self)>> {
+        let servers = Self::all()?;
+        let mut titled = Vec::<(String, Self)>::new();
+        for server in &servers {
+            let title = if servers.iter().filter(|own| own.name == server.name).count() == 1 {
+                server.name.clone()
+            } else if server.first_target.is_none() {
+                server.label.clone()
+            } else {
+                names::unused(&server.qualified_name(), |title| {
+                    servers.iter().any(|own| own.label == title)
+                        || titled.iter().any(|(own, _)| own == title)
+                })
+            };
+            titled.push((title, server.clone()));
+        }
+        titled.sort_by(|one, other| one.0.cmp(&other.0));
+        Ok(titled)
     }
 }
 
@@ -308,6 +374,6 @@ fn registry_file() -> anyhow::Result<StateFile> {
         path: protected_states()?.join("protected.json"),
         version_max: VERSION,
         bytes_max: 16 << 20,
-        without_it: "and run `tollgate protect` in each project",
+        without_it: "and run `tollgate protect` in each project. Your policies stay, and your exceptions lapse",
     })
 }

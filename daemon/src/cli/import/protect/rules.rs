@@ -1,23 +1,29 @@
 //! The rules of a protected server: the user's baseline, the policies that apply, and its exceptions.
 
 use super::{
-    combine, exceptions, guarded,
+    exceptions::StoredException,
+    guarded,
     located::Candidates,
     registry::{Applicable, Registry},
-    server::{CONFIG_FOLDER, ProtectedArgs, ProtectedServer, STATE_FOLDER, home},
+    server::{CONFIG_FOLDER, ProtectedArgs, ProtectedServer, STATE_FOLDER, StartedSetup, home},
+    server_file::ServerFile,
     shown,
 };
 use crate::{
     cli::{
         import::read,
+        rule_files::{self, RuleFiles},
         wrap::{self, PolicyInUse},
     },
     state_file,
 };
-use anyhow::{anyhow, ensure};
+use anyhow::{Context as _, anyhow, ensure};
 use proto::{
-    doc,
-    policy::{Baseline, Exception, Policy, Posture, dialect::load_baseline, report::problems_text},
+    doc::{self, Severity},
+    policy::{
+        Baseline, Exception, Loaded, MaskException, Policy, Posture, SetConflict,
+        dialect::load_baseline, outlook::Exemption, report::problems_text,
+    },
 };
 use std::{
     env, fs,
@@ -69,8 +75,8 @@ impl BaselineFile {
             "{file} has no `posture`: write `posture: ask`, `read-only` or `open`"
         );
         ensure!(
-            baseline.except.is_empty(),
-            "{file} has `except`, but an exception belongs to one entry: use `tollgate protect --allow SERVER/TOOL`"
+            baseline.excepted_servers().next().is_none(),
+            "{file} has `except`, but an exception belongs to one entry: use `tollgate protect --allow SERVER/TOOL` or `--unmask`"
         );
         Ok(baseline)
     }
@@ -96,20 +102,15 @@ impl BaselineFile {
     }
 }
 
-/// The texts from which a policy is made.
-#[derive(Clone)]
-struct RuleTexts {
-    baseline: String,
-    /// These two have one text for each server that applies.
-    policies: Vec<String>,
-    exceptions: Vec<String>,
-}
+/// Among the texts of a server's rules, the baseline comes first, and its own file next.
+pub(super) const OWN_POLICY: usize = 1;
 
-impl RuleTexts {
-    fn each(&mut self) -> Vec<&mut String> {
-        let of_servers = self.policies.iter_mut().chain(&mut self.exceptions);
-        [&mut self.baseline].into_iter().chain(of_servers).collect()
-    }
+pub(super) struct CompiledRules {
+    pub policy: Policy,
+    /// It has the exceptions that are in force.
+    pub baseline: Baseline,
+    pub sources: Vec<Loaded>,
+    warnings: String,
 }
 
 impl ProtectedServer {
@@ -126,7 +127,7 @@ impl ProtectedServer {
             .filter(|own| own.name == identity.name);
         let known = Vec::from_iter(named.flat_map(|own| &own.locations));
         let candidates = Candidates::find(&identity, &known);
-        let mut rules = registry.update(|registry| registry.start(&identity, &candidates, command));
+        let rules = registry.update(|registry| registry.start(&identity, &candidates, command));
         if rules.target.is_none() {
             remark!(
                 "tollgate: warning: it is not certain which entry has started this server, so no exception holds"
@@ -135,20 +136,9 @@ impl ProtectedServer {
         if rules.servers.len() > 1 {
             remark!(
                 "tollgate: all of these policies apply: {}",
-                rules.policy_paths()
+                rules.policy_paths().join(", ")
             );
         }
-        let baseline = BaselineFile::new()?;
-        let mut good = RuleTexts {
-            baseline: String::new(),
-            policies: vec![String::new(); rules.servers.len()],
-            exceptions: vec![String::new(); rules.servers.len()],
-        };
-        let mut seen = rules.read(&baseline);
-        for (text, read) in good.each().into_iter().zip(seen.clone()) {
-            *text = read.map_err(|why| anyhow!(why))?;
-        }
-        let policy = rules.compile(&baseline, &good)?;
         let near = candidates.entries.first().filter(|_| candidates.are_near);
         let project = near.and_then(|entry| entry.location.project.clone());
         let project = project.or_else(|| env::current_dir().ok());
@@ -160,53 +150,27 @@ impl ProtectedServer {
         let state = own.state();
         let setup = own.setups.last().filter(|_| rules.target.is_some());
         let name_in_approvals = setup.map(|setup| own.name_with(setup));
-        // Each file has its own last good text, so a slip in one keeps no other from acting.
-        let later_policies = move || {
-            let mut newest = None;
-            for (at, read) in rules.read(&baseline).into_iter().enumerate() {
-                if read == seen[at] {
-                    continue;
-                }
-                seen[at].clone_from(&read);
-                let mut texts = good.clone();
-                let compiled = read.map_err(|why| anyhow!(why)).and_then(|text| {
-                    *texts.each()[at] = text;
-                    rules.compile(&baseline, &texts)
-                });
-                match compiled {
-                    Ok(policy) => {
-                        newest = Some(policy);
-                        good = texts;
-                    }
-                    Err(error) => {
-                        remark!("tollgate: warning: the last good rules stay in force:");
-                        format!("{error:#}")
-                            .lines()
-                            .for_each(|line| remark!("tollgate: {line}"));
-                    }
-                }
-            }
-            newest
-        };
+        let (policy, later_policies) = rule_files::follow(rules)?;
         Ok(PolicyInUse {
             policy,
             state,
             server: identity.name,
             name_in_approvals,
             origin: Some(origin),
-            later_policies: Some(Box::new(later_policies)),
+            later_policies: Some(later_policies),
         })
     }
 
     /// The rules that it would get if it were started as it last was.
     pub(super) fn present_rules(&self) -> anyhow::Result<Applicable> {
+        self.rules_with(self.setups.last())
+    }
+
+    /// They have no target if the entry of that start has changed since.
+    pub(super) fn rules_with(&self, setup: Option<&StartedSetup>) -> anyhow::Result<Applicable> {
         let mut registry = Registry::load()?;
-        let last = self.setups.last().map(|setup| &setup.target);
-        let entries = self
-            .locations
-            .iter()
-            .flat_map(|own| own.entries(&self.name));
-        let all = Vec::from_iter(entries.map(|entry| registry.enter(&entry)));
+        let last = setup.map(|setup| &setup.target);
+        let all = registry.present_entries(self);
         let started = all
             .iter()
             .find(|own| last.is_some_and(|last| last.entry == own.entry_hash));
@@ -216,9 +180,20 @@ impl ProtectedServer {
             .map(|&at| &registry.servers[at])
             .filter(|other| other.label != self.label);
         Ok(Applicable {
-            servers: [self].into_iter().chain(others).cloned().collect(),
+            servers: [registry.updated(self)]
+                .into_iter()
+                .chain(others)
+                .cloned()
+                .collect(),
             target: started.and(last).cloned(),
+            listed: registry.servers.clone(),
         })
+    }
+
+    pub(in crate::cli) fn present_policy(&self) -> anyhow::Result<Policy> {
+        let mut rules = self.present_rules()?;
+        let texts = rules.texts()?;
+        Ok(rules.compiled(&texts)?.policy)
     }
 
     pub(super) fn present_baseline(&self) -> anyhow::Result<Baseline> {
@@ -226,89 +201,151 @@ impl ProtectedServer {
     }
 }
 
+impl RuleFiles for Applicable {
+    fn read(&mut self) -> Vec<anyhow::Result<String>> {
+        let mut texts = vec![read_baseline()];
+        for server in &mut self.servers {
+            texts.push(read_policy(server));
+            texts.push(read(&server.first_exceptions()).map(Option::unwrap_or_default));
+        }
+        texts
+    }
+
+    fn compile(&self, texts: &[String]) -> anyhow::Result<Policy> {
+        let compiled = self.compiled(texts)?;
+        for line in compiled.warnings.lines() {
+            remark!("tollgate: {line}");
+        }
+        Ok(compiled.policy)
+    }
+}
+
 impl Applicable {
-    /// In the order of [`RuleTexts::each`].
-    fn read(&mut self, baseline: &BaselineFile) -> Vec<Result<String, String>> {
-        if !baseline.marker.exists() && baseline.path.exists() {
-            let _ = baseline.marker.parent().map(state_file::make_private);
-            let _ = fs::write(&baseline.marker, "");
-        }
-        let mut texts = vec![baseline.text()];
-        texts.extend(self.servers.iter_mut().map(read_policy));
-        texts.extend(self.read_exceptions());
-        let texts = texts.into_iter();
-        Vec::from_iter(texts.map(|text| text.map_err(|error| format!("{error:#}"))))
+    pub(super) fn texts(&mut self) -> anyhow::Result<Vec<String>> {
+        self.read().into_iter().collect()
     }
 
-    fn read_exceptions(&self) -> impl Iterator<Item = anyhow::Result<String>> {
-        let servers = self.servers.iter();
-        servers.map(|server| read(&server.exceptions()).map(Option::unwrap_or_default))
+    /// The files of its servers, each with the index of its text.
+    pub(super) fn files(&self) -> impl Iterator<Item = (usize, &ProtectedServer, PathBuf)> {
+        let all = self
+            .servers
+            .iter()
+            .flat_map(|own| own.files().map(|path| (own, path)));
+        all.zip(OWN_POLICY..)
+            .map(|((server, path), at)| (at, server, path))
     }
 
-    fn policy_paths(&self) -> String {
-        Vec::from_iter(self.servers.iter().map(|own| shown(&own.policy()))).join(", ")
+    pub(super) fn policy_paths(&self) -> Vec<String> {
+        self.servers
+            .iter()
+            .map(|own| shown(&own.policy()))
+            .collect()
     }
 
+    /// A file with a mistake has no exceptions here, so that its correction can be tried.
     pub(super) fn present_baseline(&self) -> anyhow::Result<Baseline> {
-        let file = BaselineFile::new()?;
-        let texts = RuleTexts {
-            baseline: file.text()?,
-            policies: Vec::new(),
-            exceptions: self.read_exceptions().collect::<anyhow::Result<_>>()?,
-        };
-        self.baseline(&file, &texts)
-    }
-
-    fn compile(&self, file: &BaselineFile, texts: &RuleTexts) -> anyhow::Result<Policy> {
-        let baseline = self.baseline(file, texts)?;
-        let path = |server: &ProtectedServer| server.policy().display().to_string();
-        let mut others = Vec::new();
-        for (server, text) in self.servers.iter().zip(&texts.policies) {
-            others.push(wrap::load(text, &path(server))?);
+        let mut baseline = self.baseline(&read_baseline()?)?;
+        for server in &self.servers {
+            self.lift(
+                &mut baseline,
+                server,
+                &server.stored_exceptions().unwrap_or_default(),
+            );
         }
-        let own = others.remove(0);
-        let name = path(&self.servers[0]);
-        let together = |others: &[_]| {
-            let whole = combine::strictest(&own, others, baseline.posture);
-            wrap::compile_loaded(&whole, &name, &baseline)
-        };
-        let error = match together(&others) {
-            Err(error) if !others.is_empty() => error,
-            outcome => return outcome,
-        };
-        // Two policies may `set` one argument differently. An entry that is known keeps its own.
-        others.iter_mut().for_each(combine::remove_fixed_arguments);
-        let with_own_values = together(&others)?;
-        let why = format!(
-            "The `set` of these policies cannot be combined: {}",
-            self.policy_paths()
-        );
-        remark!("tollgate: warning: {why}: {error:#}");
-        if self.target.is_some() {
-            return Ok(with_own_values);
-        }
-        others[0].shadow = false;
-        others[0].all.push(combine::denial(&why));
-        together(&others)
-    }
-
-    fn baseline(&self, file: &BaselineFile, texts: &RuleTexts) -> anyhow::Result<Baseline> {
-        let mut baseline = file.parse(&texts.baseline)?;
-        let mut tools = Vec::new();
-        for (server, text) in self.servers.iter().zip(&texts.exceptions) {
-            tools.extend(exceptions::in_force(server, text, self.target.as_ref())?);
-        }
-        // Whoever was asked has only agreed not to be asked again.
-        let tools = tools
-            .into_iter()
-            .filter(|_| baseline.posture == Posture::Ask);
-        baseline.except = Vec::from_iter(tools.map(|tool| Exception {
-            server: crate::wrap::NAME.to_owned(),
-            tool,
-        }));
-        baseline.guarded_files = guarded::parts_of_paths(&self.servers, &file.path);
         Ok(baseline)
     }
+
+    pub(super) fn compiled(&self, texts: &[String]) -> anyhow::Result<CompiledRules> {
+        let mut baseline = self.baseline(&texts[0])?;
+        let mut sources = Vec::new();
+        for (server, [own, first]) in self
+            .servers
+            .iter()
+            .zip(texts[OWN_POLICY..].as_chunks::<2>().0)
+        {
+            let mut file = ServerFile::parse(own, &server.policy())?;
+            file.exceptions
+                .extend(server.exceptions_in(&server.first_exceptions(), first)?);
+            self.lift(&mut baseline, server, &file.exceptions);
+            sources.push(file.loaded);
+        }
+        let mut warnings = String::new();
+        let mut policies = Vec::new();
+        for (server, loaded) in self.servers.iter().zip(&mut sources) {
+            let name = server.policy().display().to_string();
+            loaded
+                .remarks
+                .retain(|own| own.severity == Severity::Warning);
+            warnings += &problems_text(&loaded.remarks, &name);
+            let mut policy = wrap::compile_loaded(&loaded.policy, &name, &baseline)?;
+            policy.counted_in = Some(server.state().into());
+            policies.push(policy);
+        }
+        // Only for an entry that is known is the first policy surely its own.
+        let conflict = if self.target.is_some() {
+            SetConflict::FirstWins
+        } else {
+            SetConflict::Deny
+        };
+        let policy = policies
+            .into_iter()
+            .reduce(|all, own| all.and(own, conflict));
+        Ok(CompiledRules {
+            policy: policy.context("the server has no policy")?,
+            baseline,
+            sources,
+            warnings,
+        })
+    }
+
+    fn baseline(&self, text: &str) -> anyhow::Result<Baseline> {
+        let file = BaselineFile::new()?;
+        let mut baseline = file.parse(text)?;
+        // A list that was damaged after the start must not keep a stricter rule from acting.
+        let mut servers = ProtectedServer::all().unwrap_or_else(|_| self.listed.clone());
+        servers.extend_from_slice(&self.servers);
+        baseline.guarded_files = guarded::parts_of_paths(&servers, &file.path);
+        Ok(baseline)
+    }
+
+    /// Gives the baseline those of a server's exceptions that hold for this target.
+    fn lift(
+        &self,
+        baseline: &mut Baseline,
+        owner: &ProtectedServer,
+        exceptions: &[StoredException],
+    ) {
+        let Some(target) = &self.target else {
+            return;
+        };
+        for own in exceptions.iter().filter(|own| own.holds_for(owner, target)) {
+            let server = crate::wrap::NAME.to_owned();
+            match own.what() {
+                // Whoever was asked has only agreed not to be asked again.
+                Exemption::Tool(_) | Exemption::Call(_) if baseline.posture != Posture::Ask => {}
+                Exemption::Tool(tool) => baseline.except.push(Exception { server, tool }),
+                Exemption::Call(call) => baseline.except_calls.push(call),
+                Exemption::Mask => baseline.unmask.push(MaskException {
+                    server,
+                    field: None,
+                }),
+                Exemption::MaskOfField(field) => baseline.unmask.push(MaskException {
+                    server,
+                    field: Some(field),
+                }),
+            }
+        }
+    }
+}
+
+/// Also notes that there is a baseline, so that it is missed if it vanishes.
+fn read_baseline() -> anyhow::Result<String> {
+    let baseline = BaselineFile::new()?;
+    if !baseline.marker.exists() && baseline.path.exists() {
+        let _ = baseline.marker.parent().map(state_file::make_private);
+        let _ = fs::write(&baseline.marker, "");
+    }
+    baseline.text()
 }
 
 /// Also notes that the server has a policy, so that it is missed if it vanishes.

@@ -1,5 +1,5 @@
-//! One protected server: a name in a repository, or in the user's own files. It has one policy, one
-//! file of exceptions and one state directory, however many clones and clients have an entry for it.
+//! One protected server: a name in a repository, or in the user's own files. It has one file of
+//! rules and one state directory, however many clones and clients have an entry for it.
 //!
 //! These places do not follow `XDG_CONFIG_HOME` and `XDG_STATE_HOME`. Some clients keep those
 //! variables from their servers, and a `wrap` would then miss the rules that its user has written.
@@ -290,7 +290,12 @@ impl ProtectedServer {
 
     /// A wrap has no names for its grant and its server, so those of a protected entry stand in.
     pub(in crate::cli) fn name_approvals(state: &Path, approvals: &mut [Approval]) {
-        let Some(server) = Self::all().into_iter().find(|own| own.state() == state) else {
+        // With a damaged list, calls that wait can still be answered under their plain labels.
+        let Some(server) = Self::all()
+            .into_iter()
+            .flatten()
+            .find(|own| own.state() == state)
+        else {
             return;
         };
         for approval in approvals {
@@ -315,7 +320,7 @@ impl ProtectedServer {
         rule_file(&self.home, "policies", &self.label)
     }
 
-    pub(super) fn exceptions(&self) -> PathBuf {
+    pub(super) fn first_exceptions(&self) -> PathBuf {
         rule_file(&self.home, "exceptions", &self.label)
     }
 }

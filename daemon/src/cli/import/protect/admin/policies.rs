@@ -6,14 +6,16 @@ use crate::{
     catalog::GuessedTools,
     cli::{
         import::{
-            changes::{Access, Changes},
-            protect::{registry::Applicable, rules::POLICY, shown},
+            protect::{
+                registry::Applicable,
+                rules::{BaselineFile, POLICY},
+                server_file, shown,
+            },
             read,
         },
         wrap::{self, block_on},
     },
     hash::sha256,
-    lock,
     policy_form::draft,
 };
 use anyhow::ensure;
@@ -27,7 +29,7 @@ use proto::{
     policy,
     time::rfc3339,
 };
-use std::{collections::BTreeSet, sync::Mutex, time::UNIX_EPOCH};
+use std::{collections::BTreeSet, path::Path, time::UNIX_EPOCH};
 
 /// A file has no versions, so its content stands for one. 0 would mean that there is no policy.
 fn version(text: &str) -> u64 {
@@ -45,7 +47,6 @@ pub(super) fn try_call(wraps: &Wraps, request: &TryCall, document: &[u8]) -> any
 }
 
 pub(super) fn save(wraps: &Wraps, request: &Put, document: &[u8]) -> anyhow::Result<Written> {
-    static SAVING: Mutex<()> = Mutex::new(());
     ensure!(
         request.kind == Kind::Policy,
         "only `tollgate protect` adds servers"
@@ -54,27 +55,27 @@ pub(super) fn save(wraps: &Wraps, request: &Put, document: &[u8]) -> anyhow::Res
     let text = str::from_utf8(document)?;
     let path = entry.server.policy();
     wrap::compile(text, &shown(&path), &entry.server.present_baseline()?)?;
-    let _turn = lock(&SAVING);
+    let _lock = entry.server.lock_files()?;
     ensure!(
         request.if_version == Some(version(&entry.text()?)),
         "the policy has changed meanwhile"
     );
-    let mut changes = Changes::default();
-    changes.folder(path.parent().unwrap_or(&path).to_owned(), 0o700);
-    changes.file(
-        dunce::canonicalize(&path).unwrap_or(path),
-        text,
-        Access::AsBefore(0o600),
-    );
-    changes.commit(|| Ok(()))?;
+    let whole = server_file::with_policy(&read(&path)?.unwrap_or_default(), text)?;
+    entry.server.exceptions_in(&path, &whole)?;
+    server_file::save([(path, whole.as_str())])?;
     Ok(Written {
-        version: version(text),
+        version: version(&entry.text()?),
         active: true,
         in_force: true,
         remarks: Vec::new(),
         compared: None,
         nodes: None,
     })
+}
+
+/// The editor knows only policies, so it gets a server's file without the exceptions.
+fn policy_in(path: &Path) -> anyhow::Result<String> {
+    server_file::policy_part(read(path)?.as_deref().unwrap_or(POLICY))
 }
 
 fn strictness(tried: &Tried) -> u8 {
@@ -88,7 +89,7 @@ fn strictness(tried: &Tried) -> u8 {
 
 impl Entry {
     /// The strictest verdict of `document` and of the other policies that apply.
-    pub(super) fn try_call(
+    fn try_call(
         &self,
         rules: &Applicable,
         request: &TryCall,
@@ -96,12 +97,12 @@ impl Entry {
     ) -> anyhow::Result<Tried> {
         let baseline = rules.present_baseline()?;
         let baseline = Some((&baseline, crate::wrap::NAME));
-        let tools = self.tools().ok();
+        let tools = self.server.tools().ok();
         let under =
             |text: &[u8]| admin::tried(request, text, baseline, tools.as_deref()).map_err(refusal);
         let mut strictest = under(document)?;
         for path in rules.servers[1..].iter().map(|other| other.policy()) {
-            let mut tried = under(read(&path)?.as_deref().unwrap_or(POLICY).as_bytes())?;
+            let mut tried = under(policy_in(&path)?.as_bytes())?;
             if strictness(&tried) > strictness(&strictest) {
                 tried.line = None;
                 tried
@@ -114,18 +115,15 @@ impl Entry {
     }
 
     fn text(&self) -> anyhow::Result<String> {
-        Ok(read(&self.server.policy())?.unwrap_or_else(|| POLICY.to_owned()))
+        policy_in(&self.server.policy())
     }
 
     /// Why its rules keep it from starting.
     pub(super) fn problem(&self) -> Option<String> {
         let path = self.server.policy();
         let check = || {
-            let alone = Applicable {
-                servers: vec![self.server.clone()],
-                target: None,
-            };
-            alone.present_baseline()?;
+            let baseline = BaselineFile::new()?;
+            baseline.parse(&baseline.text()?)?;
             ensure!(
                 path.exists() || !self.server.has_policy,
                 "{} has vanished: put it back, or save a new policy",
@@ -136,7 +134,7 @@ impl Entry {
                 "{} has an error",
                 shown(&path)
             );
-            Ok(())
+            self.server.stored_exceptions().map(drop)
         };
         check().err().map(|error| format!("{error:#}"))
     }
@@ -171,7 +169,7 @@ impl Entry {
     }
 
     pub(super) fn draft(&self) -> anyhow::Result<Drafted> {
-        let tools = GuessedTools::of_shown(&self.tools()?);
+        let tools = GuessedTools::of_shown(&self.server.tools()?);
         let document =
             draft::draft_of_guesses(&tools.0, draft::Dialect::Native, None, |_| String::new());
         Ok(Drafted { document })

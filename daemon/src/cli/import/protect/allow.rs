@@ -1,0 +1,261 @@
+//! `tollgate protect --allow`, `--unmask` and `--revoke`.
+
+use super::{
+    change::{NOT_STARTED, misspelt},
+    confirm,
+    located::LocatedEntry,
+    registry::Registry,
+    repository::real_path,
+    server::{ProtectedServer, StartedSetup},
+    shown,
+};
+use crate::cli::import::document::Document;
+use anyhow::{Context as _, bail, ensure};
+use proto::policy::outlook::{ExceptedCall, Exemption, RuleChange};
+use serde_json::{Map, Value};
+use std::{env, path::Path, process::ExitCode};
+
+const OTHER_OPTIONS: [&str; 6] = ["posture", "include", "undo", "yes", "dry_run", "json"];
+
+#[derive(Debug, Default, clap::Args)]
+#[group(conflicts_with_all = OTHER_OPTIONS)]
+pub(super) struct ExceptionArgs {
+    /// Let one tool of a protected server pass without asking, until its command, URL or variables change
+    #[arg(long, value_name = "SERVER/TOOL")]
+    allow: Option<String>,
+    /// Allow only the call with exactly these arguments. May be repeated
+    #[arg(long, value_name = "NAME=VALUE", requires = "allow")]
+    with: Vec<String>,
+    /// An argument of that call that may have any value, or be left out. May be repeated
+    #[arg(long, value_name = "NAME", requires = "with")]
+    with_any: Vec<String>,
+    /// Allow the tool although it can run any code
+    #[arg(long, requires = "allow")]
+    any_code: bool,
+    /// Lift the baseline's mask for a server, or for one of its fields
+    #[arg(long, value_name = "SERVER[/FIELD]", conflicts_with_all = ["allow", "with", "any_code"])]
+    unmask: Option<String>,
+    /// Remove the exceptions of a server, or those for one tool or field
+    #[arg(long, value_name = "SERVER[/NAME]", conflicts_with_all = ["allow", "with", "any_code", "unmask"])]
+    revoke: Option<String>,
+}
+
+/// What a name on the command line stands for.
+struct NamedServer {
+    /// There is at least one, and new exceptions go to the first.
+    servers: Vec<ProtectedServer>,
+    setup: Option<StartedSetup>,
+}
+
+impl ExceptionArgs {
+    pub(super) fn is_given(&self) -> bool {
+        self.named().is_some()
+    }
+
+    fn named(&self) -> Option<&str> {
+        self.allow
+            .as_deref()
+            .or(self.unmask.as_deref())
+            .or(self.revoke.as_deref())
+    }
+
+    fn for_tool(&self, server: &ProtectedServer, tool: &str) -> anyhow::Result<Exemption> {
+        if self.with.is_empty() {
+            return Ok(Exemption::Tool(tool.to_owned()));
+        }
+        let tools = server.tools().unwrap_or_default();
+        let listed = tools.iter().find(|own| own.name == tool);
+        let declared = listed.map_or(&Value::Null, |own| &own.input_schema["properties"]);
+        let mut arguments = Map::new();
+        for pair in &self.with {
+            let (name, typed) = pair.split_once('=').context("write --with NAME=VALUE")?;
+            let json = serde_json::from_str(typed)
+                .ok()
+                .filter(|_| declared[name]["type"] != "string");
+            let earlier =
+                arguments.insert(name.to_owned(), json.unwrap_or_else(|| Value::from(typed)));
+            ensure!(
+                earlier.is_none() && !self.with_any.iter().any(|own| own == name),
+                "`{name}` is given twice: run the command once for each value"
+            );
+        }
+        if let Some(known) = declared.as_object()
+            && let Some(name) = arguments
+                .keys()
+                .chain(&self.with_any)
+                .find(|own| !known.contains_key(*own))
+        {
+            return Err(misspelt("argument", name, known.keys().map(String::as_str)));
+        }
+        let mut call = ExceptedCall::of(tool, &Value::from(arguments).to_string()).with_context(|| {
+            format!(
+                "an exception keeps no secret, and at most {} bytes: name such an argument with --with-any",
+                ExceptedCall::BYTES_MAX
+            )
+        })?;
+        call.any.clone_from(&self.with_any);
+        Ok(Exemption::Call(call))
+    }
+}
+
+pub(super) fn run(args: &ExceptionArgs, files: &[Document]) -> anyhow::Result<ExitCode> {
+    let named = args.named().unwrap_or_default();
+    let titled = ProtectedServer::titled()?;
+    // The name of a server may have a slash in it.
+    let is_server = args.allow.is_none() && titled.iter().any(|(_, own)| own.name == named);
+    let parts = named.rsplit_once('/').filter(|_| !is_server);
+    let (name, part) = parts.map_or((named, None), |(name, part)| (name, Some(part)));
+    ensure!(
+        part.is_some() || args.allow.is_none(),
+        "write --allow SERVER/TOOL"
+    );
+    let NamedServer { servers, setup } = NamedServer::find(name, files, &titled)?;
+    if args.revoke.is_some() {
+        return revoke(&servers, named, part);
+    }
+    let server = &servers[0];
+    let setup = setup.with_context(|| format!("`{name}` {NOT_STARTED}"))?;
+    let what = match part {
+        Some(tool) if args.allow.is_some() => args.for_tool(server, tool)?,
+        Some(field) => Exemption::MaskOfField(field.to_owned()),
+        None => Exemption::Mask,
+    };
+    let change = RuleChange::Except(what.clone());
+    server.draft(Some(&setup), &change, args.any_code)?;
+    if let Some(tool) = what.tool()
+        && server
+            .tools()
+            .unwrap_or_default()
+            .iter()
+            .all(|own| own.name != tool)
+    {
+        remark!("warning: {name} has not listed a tool `{tool}`, so check its spelling");
+    }
+    let (action, effect) = match &what {
+        Exemption::Tool(_) | Exemption::Call(_) => (
+            format!("Let {what} always run without asking you"),
+            format!("asks about {what}"),
+        ),
+        Exemption::Mask => (
+            "Show all secrets to your agent".to_owned(),
+            format!("masks anything of {name}"),
+        ),
+        Exemption::MaskOfField(field) => (
+            format!("Show the field {field} to your agent"),
+            format!("masks {field}"),
+        ),
+    };
+    let place = setup.project.as_deref().map_or(setup.client.clone(), shown);
+    confirm(
+        &format!("{action}, at {name} ({place})?"),
+        "a person gives an exception, so run this in a terminal",
+    )?;
+    server.change(Some(&setup), &change, args.any_code)?;
+    report!(
+        "The baseline no longer {effect}. {} has the exception, and --revoke removes it. Rules in the server's own policy still apply.",
+        shown(&server.policy())
+    );
+    Ok(ExitCode::SUCCESS)
+}
+
+/// This only restricts, so it needs no person, and covers all clones.
+fn revoke(
+    servers: &[ProtectedServer],
+    named: &str,
+    part: Option<&str>,
+) -> anyhow::Result<ExitCode> {
+    let mut removed = Vec::new();
+    for server in servers {
+        for own in server.stored_exceptions()? {
+            let what = own.what();
+            let is_meant = part.is_none_or(|part| {
+                what.tool() == Some(part) || what == Exemption::MaskOfField(part.to_owned())
+            });
+            let change = RuleChange::Remove { id: own.id() };
+            if is_meant && server.stored_exceptions()?.contains(&own) {
+                server.change(None, &change, false)?;
+                removed.push(what.to_string());
+            }
+        }
+    }
+    ensure!(
+        !removed.is_empty(),
+        "{named} has no exception: `tollgate status` lists them all"
+    );
+    report!("These exceptions were removed: {}.", removed.join("; "));
+    Ok(ExitCode::SUCCESS)
+}
+
+impl NamedServer {
+    /// `name` is that of an entry in `files`, or one that the dashboard shows or has shown.
+    fn find(
+        name: &str,
+        files: &[Document],
+        titled: &[(String, ProtectedServer)],
+    ) -> anyhow::Result<Self> {
+        let by_title = titled
+            .iter()
+            .find(|(title, own)| title == name || own.label == name)
+            .map(|(_, own)| own);
+        let here = real_path(&env::current_dir()?);
+        let mut registry = Registry::load()?;
+        let mut found = Vec::new();
+        for (file, entry) in files
+            .iter()
+            .flat_map(|file| file.entries.iter().map(move |entry| (file, entry)))
+        {
+            let Ok(located) = LocatedEntry::new(file, entry, &entry.value) else {
+                continue;
+            };
+            let membership = registry.enter(&located);
+            let has_title = by_title.is_some_and(|server| {
+                server.name != name
+                    && membership
+                        .own
+                        .iter()
+                        .any(|&at| registry.servers[at].label == server.label)
+            });
+            if entry.name == name || entry.title() == name || has_title {
+                found.push((located.location, membership));
+            }
+        }
+        let is_here = |project: Option<&Path>| project.is_none_or(|own| here.starts_with(own));
+        if found.iter().any(|(own, _)| is_here(own.project.as_deref())) {
+            found.retain(|(own, _)| is_here(own.project.as_deref()));
+        }
+        found.dedup_by(|one, other| one.1.entry_hash == other.1.entry_hash);
+        match (&found[..], by_title) {
+            ([(_, only)], _) => {
+                let (started, setup) = registry.last_setup(only).unzip();
+                let own = only.own.iter().map(|&at| &registry.servers[at]);
+                Ok(Self {
+                    servers: started.into_iter().chain(own).cloned().collect(),
+                    setup: setup.cloned(),
+                })
+            }
+            ([], Some(server)) => Ok(Self {
+                setup: server
+                    .present_rules()?
+                    .target
+                    .and(server.setups.last().cloned()),
+                servers: vec![server.clone()],
+            }),
+            ([], None) => {
+                bail!("no protected server is called `{name}` here: `tollgate status` lists them")
+            }
+            (several, _) => {
+                let each = several.iter().map(|(location, found)| {
+                    format!(
+                        "{} in {}",
+                        registry.servers[found.own[0]].label,
+                        shown(&location.file)
+                    )
+                });
+                bail!(
+                    "several servers are called `{name}`: run this in its project, use its full name, or name its file too. There are {}",
+                    Vec::from_iter(each).join(", ")
+                )
+            }
+        }
+    }
+}

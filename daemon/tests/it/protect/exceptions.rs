@@ -1,0 +1,180 @@
+//! Exceptions and outcomes, which are in a server's one file.
+
+use serde_json::{Value, json};
+use std::fs;
+use support::{
+    piped::Piped,
+    played::{Played, played},
+    setups::{
+        import::assert_says,
+        protect::{Laptop, SHOP},
+        rules::code,
+    },
+};
+
+const APP_TOKEN: &str = "bascnCMII2ORej2RItqpZZUNMIe";
+const PASSWORD: &str = "x7Gq2pLm9Rt4";
+
+/// A running shell server, whose tools have been listed.
+fn shell() -> (Laptop, Piped, Played) {
+    let server = played(false, |asked| match asked.method {
+        "tools/list" => asked.result(json!({ "tools": [
+            { "name": "get_settings", "inputSchema": { "type": "object" } },
+            { "name": "run_command", "inputSchema": { "type": "object", "properties": {
+                "command": { "type": "string" }, "cwd": { "type": "string" },
+                "timeout": { "type": "integer" },
+            } } },
+        ] })),
+        _ => asked.text(json!({ "app_token": APP_TOKEN, "password": PASSWORD })),
+    });
+    let entry = json!({ "type": "http", "url": server.entry()["url"] });
+    let laptop = Laptop::of(SHOP, &json!({ "demo": entry }));
+    laptop.protect("--yes").unwrap();
+    let mut first = laptop.start("home/shop").initialized();
+    first.request("tools/list", &json!({}));
+    first.finish();
+    let wrap = laptop.start("home/shop").initialized();
+    (laptop, wrap, server)
+}
+
+fn run(wrap: &mut Piped, arguments: Value) -> String {
+    code(&wrap.call("run_command", &arguments))
+        .unwrap_or("runs")
+        .to_owned()
+}
+
+#[test]
+fn one_command_passes_and_the_rest_of_a_shell_asks_until_that_is_revoked() {
+    let (laptop, mut wrap, _server) = shell();
+    let file = laptop.policy("home/shop");
+    let before = fs::read_to_string(&file).unwrap();
+    laptop
+        .answering(
+            "y",
+            "--allow demo@shop/run_command --with command=make --with-any timeout",
+        )
+        .unwrap();
+    assert_says(&fs::read_to_string(&file).unwrap(), "command: make");
+    for (arguments, expected) in [
+        (json!({ "command": "make" }), "runs"),
+        (json!({ "command": "make", "timeout": 9 }), "runs"),
+        (json!({ "command": "make clean" }), "approval"),
+        (json!({ "command": "make", "cwd": "other" }), "approval"),
+    ] {
+        assert_eq!(run(&mut wrap, arguments.clone()), expected, "{arguments}");
+    }
+    laptop.protect("--revoke demo/run_command").unwrap();
+    assert_eq!(run(&mut wrap, json!({ "command": "make" })), "approval");
+    assert_eq!(fs::read_to_string(&file).unwrap(), before);
+    assert_says(
+        &laptop.protect("--revoke demo").unwrap_err(),
+        "no exception",
+    );
+}
+
+#[test]
+fn a_misspelt_name_is_rejected_and_a_whole_shell_takes_a_second_step() {
+    let (laptop, mut wrap, _server) = shell();
+    for (rest, why) in [
+        ("run_comand", "did you mean `run_command`"),
+        ("run_command --with comand=ls", "did you mean `command`"),
+        ("run_command", "--any-code"),
+        (
+            "run_command --with command=make --with-any cwd",
+            "--any-code",
+        ),
+        ("run_command --any-code --yes", "cannot be used with"),
+    ] {
+        assert_says(
+            &laptop
+                .answering("y", &format!("--allow demo/{rest}"))
+                .unwrap_err(),
+            why,
+        );
+    }
+    assert_eq!(run(&mut wrap, json!({ "command": "ls" })), "approval");
+    laptop
+        .answering("y", "--allow demo/run_command --any-code")
+        .unwrap();
+    assert_eq!(run(&mut wrap, json!({ "command": "ls" })), "runs");
+}
+
+#[test]
+fn the_mask_is_lifted_for_one_field_or_the_whole_server() {
+    let (laptop, mut wrap, _server) = shell();
+    for (options, expected) in [
+        ("--unmask demo/app_token", [true, false]),
+        ("--unmask demo", [true, true]),
+        ("--revoke demo", [false, false]),
+    ] {
+        laptop.answering("y", options).unwrap();
+        let reply = wrap.call("get_settings", &json!({})).to_string();
+        assert_eq!(
+            [APP_TOKEN, PASSWORD].map(|own| reply.contains(own)),
+            expected,
+            "{options}"
+        );
+    }
+}
+
+#[test]
+fn every_change_of_an_outcome_acts_and_keeps_the_tools_other_rules() {
+    let (laptop, mut wrap, _server) = shell();
+    let file = laptop.policy("home/shop");
+    let limit = "limits: [{ counter: calls, max: 99, window: day }] # Mine.";
+    let rules = format!("tools:\n  get_settings:\n    confirm: [{{}}]\n    {limit}\n");
+    fs::write(&file, format!("version: \"1\"\ndefault: deny\n{rules}")).unwrap();
+    let dashboard = laptop.dashboard();
+    for posture in ["ask", "open"] {
+        laptop
+            .protect(&format!("--yes --posture {posture}"))
+            .unwrap();
+        for tool in ["get_settings", "run_command"] {
+            for outcome in [
+                "passes", "asks", "denied", "asks", "passes", "denied", "passes",
+            ] {
+                let fields = [
+                    ("name", "demo"),
+                    ("tool", tool),
+                    ("outcome", outcome),
+                    ("confirmed", "true"),
+                ];
+                dashboard.tab.submit("servers/outcome", &fields);
+                let got = match code(&wrap.call(tool, &json!({}))) {
+                    None => "passes",
+                    Some("approval") => "asks",
+                    Some(_) => "denied",
+                };
+                let text = fs::read_to_string(&file).unwrap();
+                assert_eq!(got, outcome, "{tool} under {posture}\n{text}");
+                assert_says(&text, limit);
+            }
+        }
+    }
+}
+
+#[test]
+fn a_damaged_list_is_an_error_that_says_what_to_do() {
+    let laptop = Laptop::protected();
+    let policy = "version: \"1\"\ndefault: deny\n";
+    fs::write(laptop.policy("home/shop"), policy).unwrap();
+    let list = "home/.local/state/tollgate/wrap/protected.json";
+    let advice = "protected.json is damaged; delete it and run `tollgate protect`";
+    let dashboard = laptop.dashboard();
+    laptop.write(list, "{");
+    assert_says(&dashboard.tab.get("servers", &[]).text(), "is damaged");
+    assert_says(&laptop.start("home/shop").finish().1, advice);
+    for line in [
+        "protect --yes",
+        "protect --revoke demo",
+        "status",
+        "server list",
+    ] {
+        assert_says(&laptop.run_in("home/shop", line).unwrap_err(), advice);
+    }
+    fs::remove_file(laptop.path(list)).unwrap();
+    assert_eq!(
+        fs::read_to_string(laptop.policy("home/shop")).unwrap(),
+        policy
+    );
+}
