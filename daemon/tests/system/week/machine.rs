@@ -1,10 +1,14 @@
 //! A person's machine, used only through git, an editor, `tollgate protect` and a client.
 
-use super::model::{DELETIONS, Outcome, Place, SERVERS, WRITES};
+use super::model::{DELETIONS, ONE_DELETION, Outcome, Place, SERVERS, WRITES};
 use serde_json::{Value, json};
-use std::{env, fs, io::Write as _, ops::Deref, os::unix::fs::symlink};
+use std::{
+    env, fs, io::Write as _, ops::Deref, os::unix::fs::symlink, path::PathBuf, sync::LazyLock,
+};
 use support::{
     PATIENCE,
+    dashboard::between,
+    played::{Played, played, tools},
     setups::{
         protect::{Laptop, terminal},
         rules::code,
@@ -14,6 +18,20 @@ use support::{
 
 const SERVER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/system/week/server.sh");
 const GIT_CONFIG: &str = "[user]\nname = Ana\nemail = ana@example.com\n";
+
+/// Like `server.sh`, its tools say which target a call was for.
+static AT_URL: LazyLock<Played> = LazyLock::new(|| {
+    played(false, |asked| match asked.method {
+        "tools/list" => asked.result(tools(WRITES.into_iter().chain(DELETIONS))),
+        "tools/call" => {
+            let shelf = between(&asked.head, " /", " ");
+            let target = format!("{shelf} {}", between(&asked.head, "x-api-key: ", "\r"));
+            // The value of a header would be masked as a credential.
+            asked.text(target.replace('-', " "));
+        }
+        _ => asked.raw("405 Method Not Allowed", ""),
+    })
+});
 
 pub struct Machine(Laptop);
 
@@ -61,28 +79,66 @@ impl Machine {
         told(&output)
     }
 
+    /// Runs `protect`, and moves the rules that it says a moved folder has left behind.
+    pub fn protect_again(&self, place: &Place) {
+        for line in self.run_protect(place, &[]).lines() {
+            if let Some((_, new)) = line.split_once("copy the file to ~") {
+                let old = format!("home{}", between(line, "warning: ~", " "));
+                self.write(&format!("home{new}"), &self.read(&old));
+                self.write(&old, "version: \"1\"\ndefault: allow\n");
+            }
+        }
+    }
+
+    /// Also restores a URL by hand, where `protect` asks for that.
+    pub fn undo(&self, place: &Place) {
+        let line = format!("protect --undo --yes {}", self.path(&place.file()));
+        let (Ok(said) | Err(said)) = self.run_in(&place.folder, &line);
+        if said.contains("by hand") {
+            let mut file = self.json(&place.file());
+            file["mcpServers"][SERVERS[1]] = plain_file(place)["mcpServers"][SERVERS[1]].take();
+            self.write(&place.file(), &file.to_string());
+        }
+    }
+
+    /// The name of a server in the dashboard's links.
+    pub fn label(&self, place: &Place, server: usize) -> String {
+        let path = self.policy_of(place, server, "--dry-run");
+        path.file_stem().unwrap().display().to_string()
+    }
+
+    fn policy_of(&self, place: &Place, server: usize, option: &str) -> PathBuf {
+        let said = self.run_protect(place, &[option, "--json"]);
+        let report: Value = serde_json::from_str(said.lines().next().unwrap()).unwrap();
+        let mut rows = report["servers"].as_array().unwrap().iter();
+        let row = rows.find(|row| row["name"] == SERVERS[server]).unwrap();
+        row["policy"].as_str().unwrap().into()
+    }
+
     /// Edits an entry by hand, whether it is protected or not.
     pub fn write_target(&self, place: &Place, server: usize) {
         let mut file = self.json(&place.file());
         let entry = &mut file["mcpServers"][SERVERS[server]];
-        let [argument, variable] = target_words(place, server);
-        *entry["args"].as_array_mut().unwrap().last_mut().unwrap() = json!(argument);
-        entry["env"]["DATABASE"] = json!(variable);
+        let mut text = entry.to_string();
+        for word in target_words(place, server) {
+            let at = text.find(&word[..word.len() - 1]).unwrap();
+            text.replace_range(at..at + word.len(), &word);
+        }
+        *entry = serde_json::from_str(&text).unwrap();
         self.write(&place.file(), &file.to_string());
     }
 
     /// Adds a tool to `hide` in the policy that `protect` names, and leaves the rest as it is.
     pub fn hide(&self, place: &Place, server: usize, tool: &str) {
-        let said = self.run_protect(place, &["--yes", "--json"]);
-        let report: Value = serde_json::from_str(said.lines().next().unwrap()).unwrap();
-        let mut rows = report["servers"].as_array().unwrap().iter();
-        let row = rows.find(|row| row["name"] == SERVERS[server]).unwrap();
-        let path = row["policy"].as_str().unwrap();
-        let text = fs::read_to_string(path).unwrap();
-        let tightened = match text.split_once("\nhide: [") {
+        let path = self.policy_of(place, server, "--yes");
+        let text = fs::read_to_string(&path).unwrap();
+        let tightened = match text.split_once("\nhide:\n") {
             Some((_, after)) if after.contains(tool) => return,
-            Some((before, after)) => format!("{before}\nhide: [{tool}, {after}"),
-            None => format!("{text}hide: [{tool}]\n"),
+            Some((before, after)) => {
+                let (indent, _) = after.split_once('-').unwrap();
+                format!("{before}\nhide:\n{indent}- {tool}\n{after}")
+            }
+            None => format!("{text}hide:\n  - {tool}\n"),
         };
         fs::write(path, tightened).unwrap();
     }
@@ -108,12 +164,19 @@ impl Machine {
         }
         wrap.send(json!({ "jsonrpc": "2.0", "method": "notifications/initialized" }));
         wrap.request("tools/list", &json!({}));
-        let target = target_words(place, server).join(" ");
+        let target = target_words(place, server).join(" ").replace('-', " ");
         let mut outcomes = Vec::new();
-        for tool in WRITES.into_iter().chain(DELETIONS) {
-            let reply = wrap.call(tool, &json!({}));
+        for tool in WRITES.into_iter().chain(DELETIONS).chain([ONE_DELETION]) {
+            let reply = if tool == ONE_DELETION {
+                wrap.call(DELETIONS[0], &json!({ "id": 1 }))
+            } else {
+                wrap.call(tool, &json!({}))
+            };
+            let text = reply["result"]["content"][0]["text"]
+                .as_str()
+                .unwrap_or_default();
             let outcome = match code(&reply) {
-                None if reply["result"]["content"][0]["text"] == target => Outcome::Runs,
+                None if text.replace('-', " ") == target => Outcome::Runs,
                 // Nobody answers, so a server may reach its bound of calls that wait for approval.
                 Some("approval" | "overloaded") => Outcome::Asks,
                 Some("hidden") => Outcome::Denied,
@@ -128,13 +191,12 @@ impl Machine {
 
 /// The client's file of a place, without Tollgate.
 pub fn plain_file(place: &Place) -> Value {
-    let mut file = json!({});
-    for (server, name) in SERVERS.into_iter().enumerate() {
-        let [argument, variable] = target_words(place, server);
-        file["mcpServers"][name] =
-            json!({ "command": "sh", "args": [SERVER, argument], "env": { "DATABASE": variable } });
-    }
-    file
+    let [argument, variable] = target_words(place, 0);
+    let [path, header] = target_words(place, 1);
+    json!({ "mcpServers": {
+        SERVERS[0]: { "command": "sh", "args": [SERVER, argument], "env": { "DATABASE": variable } },
+        SERVERS[1]: { "type": "http", "url": AT_URL.at(&path)["url"], "headers": { "X-Api-Key": header } },
+    } })
 }
 
 fn target_words(place: &Place, server: usize) -> [String; 2] {

@@ -1,6 +1,7 @@
 //! A user's week with `tollgate protect` and real git, compared with a small model.
 //!
 //! After each [`Step`] a server starts as its client would start it, and every tool is called.
+//! Its page in the dashboard must show what those calls have got.
 //! `TOLLGATE_WEEK_SEEDS` is the number of seeds, `TOLLGATE_WEEK_FIRST` the first of them, and
 //! `TOLLGATE_TEST_BINARY` names another build of Tollgate.
 
@@ -13,9 +14,13 @@ use std::collections::BTreeSet;
 use steps::{PLACES, Step, Step::*, Week};
 
 /// How often each step is taken in a week.
-const STEPS: [(Step, usize); 15] = [
-    (Tighten, 5),
-    (Except, 5),
+const STEPS: [(Step, usize); 19] = [
+    (Tighten, 3),
+    (Except, 3),
+    (ExceptOneCall, 2),
+    (Revoke, 1),
+    (DenyOnPage, 2),
+    (PassOnPage, 2),
     (ChangeVariable, 3),
     (ChangeArgument, 1),
     (AddClone, 2),
@@ -31,6 +36,7 @@ const STEPS: [(Step, usize); 15] = [
     (StartInAnotherProject, 2),
 ];
 const SHOP: usize = 0;
+const SKETCH: usize = 2;
 /// The first clone or worktree that a week adds.
 const COPY: usize = PLACES.len();
 
@@ -104,6 +110,11 @@ fn a_second_clone_does_not_stop_a_server_that_starts_outside_its_project() {
     ]);
 }
 
+#[test]
+fn a_folder_that_is_undone_and_moved_is_told_where_its_policy_is() {
+    follow(&[Tighten, Undo, Move, Protect].map(|step| (step, SKETCH)));
+}
+
 /// Takes these steps, each for the first server of a place.
 fn follow(steps: &[(Step, usize)]) {
     let mut week = Week::begin(0);
@@ -143,7 +154,7 @@ fn generated(seed: u64) -> Week {
         };
         let weighted = Vec::from_iter(places.iter().flat_map(|&own| vec![own; weight(own)]));
         let place = week.pick(&weighted);
-        let server = week.pick(&[0, 0, 0, 0, 0, 1]);
+        let server = week.pick(&[0, 0, 0, 0, 0, 1]) ^ (seed % 2) as usize;
         week.take(left.swap_remove(index), Entry { place, server });
         last = place;
     }

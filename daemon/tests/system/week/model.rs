@@ -2,12 +2,15 @@
 
 use std::collections::BTreeSet;
 
-/// Every file has both servers, so that a name alone never says which one is meant.
+/// Every file has both servers, so that a name alone never says which one is meant. The first
+/// is a command, and the second has a URL.
 pub const SERVERS: [&str; 2] = ["notes", "wiki"];
 /// These tools run unless a policy hides them.
 pub const WRITES: [&str; 4] = ["add_note", "add_tag", "add_link", "add_title"];
 /// These tools ask unless they have an exception.
 pub const DELETIONS: [&str; 2] = ["delete_note", "delete_tag"];
+/// One call, which can have an exception of its own. All others have no arguments.
+pub const ONE_DELETION: &str = "delete_note with id=1";
 
 /// Whose restrictions a server has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -18,7 +21,8 @@ pub enum Owner {
     Folder,
 }
 
-/// What a server acts on. Each part is a number, which goes into an argument or a variable.
+/// What a server acts on. Each part is a number, which goes into an argument or a variable,
+/// or into the URL or a header.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct Target {
     pub argument: usize,
@@ -77,6 +81,7 @@ pub enum Fault {
     ExceptionDidNotHold,
     ExceptionLapsedUnannounced,
     ServerDidNotStart,
+    PageDisagreed,
 }
 
 /// What a call must get, named by the reason.
@@ -127,6 +132,18 @@ impl Model {
         self.hidden.insert((owner, entry.server, tool));
     }
 
+    pub fn unhide(&mut self, entry: Entry, tool: &'static str) {
+        let owner = self.places[entry.place].owner;
+        self.hidden.remove(&(owner, entry.server, tool));
+    }
+
+    /// Removes a server's exceptions in all clones.
+    pub fn revoke(&mut self, entry: Entry) {
+        let owner = self.places[entry.place].owner;
+        self.exceptions
+            .retain(|own| own.server != entry.server || self.places[own.clone].owner != owner);
+    }
+
     pub fn except(&mut self, entry: Entry, tool: &'static str) {
         let place = &self.places[entry.place];
         self.exceptions.push(Exception {
@@ -172,7 +189,7 @@ impl Model {
         let latest = self.exceptions.iter().rfind(|own| {
             own.clone == place.clone
                 && own.server == entry.server
-                && own.tool == tool
+                && tool.starts_with(own.tool)
                 && own.target == place.targets[entry.server]
         });
         match latest {

@@ -2,15 +2,23 @@
 
 use super::{
     machine::{Machine, plain_file},
-    model::{DELETIONS, Entry, Expectation, Fault, Model, Owner, Place, SERVERS, WRITES},
+    model::{
+        DELETIONS, Entry, Expectation, Fault, Model, ONE_DELETION, Outcome, Owner, Place, SERVERS,
+        WRITES,
+    },
 };
 use std::{collections::BTreeSet, fs};
+use support::{dashboard::between, setups::protect::Dashboard};
 use test_server::Rng;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Step {
     Tighten,
     Except,
+    ExceptOneCall,
+    Revoke,
+    DenyOnPage,
+    PassOnPage,
     ChangeVariable,
     ChangeArgument,
     AddClone,
@@ -42,6 +50,7 @@ pub struct Week {
     /// A fault that lasts is reported once, after the step that has first shown it.
     reported: BTreeSet<(Entry, Fault, bool)>,
     rng: Rng,
+    dashboard: Dashboard,
     own: Machine,
     colleague: Machine,
 }
@@ -80,6 +89,7 @@ impl Week {
             faults: Vec::new(),
             reported: BTreeSet::new(),
             rng: Rng::new(seed),
+            dashboard: own.dashboard(),
             own,
             colleague,
         }
@@ -102,11 +112,13 @@ impl Week {
                 let remains = |own: &Place| own.owner == place.owner && own.clone != index;
                 !is_worktree && !self.model.places_where(remains).is_empty()
             }
-            // Without git and without a protected entry, a folder at a new path is a new project.
-            Step::Move if place.owner == Owner::Folder => place.is_protected,
-            Step::Move => is_in_git && !is_worktree,
+            Step::Move => place.owner != Owner::User && !is_worktree,
             Step::Tighten
             | Step::Except
+            | Step::ExceptOneCall
+            | Step::Revoke
+            | Step::DenyOnPage
+            | Step::PassOnPage
             | Step::Undo
             | Step::StartBelow
             | Step::StartAtHome
@@ -126,13 +138,16 @@ impl Week {
                 self.model.hide(entry, tool);
                 entry.place = self.pick_place(|own| own.owner == place.owner && own.is_protected);
             }
+            Step::DenyOnPage | Step::PassOnPage => self.change_on_page(step, entry),
+            Step::Revoke => {
+                self.except(entry, ONE_DELETION);
+                self.own.run_protect(&place, &["--revoke", name]);
+                self.model.revoke(entry);
+            }
+            Step::ExceptOneCall => self.except(entry, ONE_DELETION),
             Step::Except => {
-                // A person gives an exception after she has been asked.
-                self.start_inside(entry);
                 let tool = self.pick(&DELETIONS);
-                let named = format!("{name}/{tool}");
-                self.own.run_protect(&place, &["--allow", &named]);
-                self.model.except(entry, tool);
+                self.except(entry, tool);
                 entry.place = self.pick_place(|own| own.clone == place.clone && own.is_protected);
             }
             Step::ChangeVariable | Step::ChangeArgument => self.change_target(step, entry),
@@ -144,11 +159,11 @@ impl Week {
             Step::Pull => self.pull(entry.place),
             Step::Move => self.move_project(&place),
             Step::Undo => {
-                self.own.run_protect(&place, &["--undo"]);
+                self.own.undo(&place);
                 self.model.places[entry.place].is_protected = false;
             }
             Step::Protect => {
-                self.own.run_protect(&place, &[]);
+                self.own.protect_again(&place);
                 self.model.places[entry.place].is_protected = true;
             }
             Step::StartBelow => return self.start(entry, &format!("{}/src", place.folder), true),
@@ -160,6 +175,69 @@ impl Week {
             }
         }
         self.start_after(step, entry, &place);
+    }
+
+    fn except(&mut self, entry: Entry, call: &'static str) {
+        // A person gives an exception after she has been asked.
+        self.start_inside(entry);
+        let line = format!(
+            "--allow {}/{}",
+            SERVERS[entry.server],
+            call.replace("with", "--with")
+        );
+        self.own.run_protect(
+            &self.model.places[entry.place],
+            &Vec::from_iter(line.split(' ')),
+        );
+        self.model.except(entry, call);
+    }
+
+    fn change_on_page(&mut self, step: Step, entry: Entry) {
+        self.start_inside(entry);
+        let write = self.pick(&WRITES);
+        let changes = if step == Step::DenyOnPage {
+            self.model.hide(entry, write);
+            vec![(write, "denied")]
+        } else {
+            let deletion = self.pick(&DELETIONS);
+            self.model.unhide(entry, write);
+            self.model.except(entry, deletion);
+            vec![(write, "passes"), (deletion, "passes")]
+        };
+        let label = self
+            .own
+            .label(&self.model.places[entry.place], entry.server);
+        for (tool, outcome) in changes {
+            let fields = [("name", &*label), ("tool", tool), ("outcome", outcome)];
+            self.dashboard.tab.submit("servers/outcome", &fields);
+        }
+    }
+
+    /// The page is about a server's last start, which was that of these calls.
+    fn compare_page(&mut self, entry: Entry, outcomes: &[(&str, Outcome)]) {
+        let label = self
+            .own
+            .label(&self.model.places[entry.place], entry.server);
+        let page = self
+            .dashboard
+            .tab
+            .page(&format!("servers/show?name={label}"));
+        for &(tool, outcome) in outcomes.iter().filter(|(tool, _)| *tool != ONE_DELETION) {
+            let shown = between(
+                &page,
+                &format!(r#"data-tool="{tool}" data-outcome=""#),
+                "\"",
+            );
+            let expected = match outcome {
+                Outcome::Runs => "passes",
+                Outcome::Asks => "asks",
+                Outcome::Denied => "denied",
+            };
+            if shown != expected {
+                let detail = format!("{tool}: {shown}, and not {expected}");
+                self.report(entry, Fault::PageDisagreed, true, &detail);
+            }
+        }
     }
 
     /// Checks the server, and that `protect` names each exception that this step has taken from it.
@@ -280,6 +358,9 @@ impl Week {
             Ok(outcomes) => outcomes,
             Err(log) => return self.report(entry, Fault::ServerDidNotStart, is_inside, log.trim()),
         };
+        if is_inside {
+            self.compare_page(entry, &outcomes);
+        }
         for (tool, outcome) in outcomes {
             let expectation = self.model.expectation(entry, tool, is_inside);
             self.checked.insert(expectation);
