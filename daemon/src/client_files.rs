@@ -6,10 +6,14 @@ pub(crate) mod clients;
 pub(crate) mod command_line;
 pub(crate) mod document;
 mod environment;
+pub(crate) mod headers;
 pub(crate) mod names;
+pub(crate) mod obstacles;
 pub(crate) mod origin;
 pub(crate) mod placeholders;
+mod places;
 pub(crate) mod server;
+pub(crate) mod startup;
 
 use anyhow::Context as _;
 use document::Document;

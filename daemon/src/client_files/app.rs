@@ -159,6 +159,19 @@ pub(crate) fn is_imported(entry: &Value) -> bool {
         || bearer(entry).is_some_and(|token| token.starts_with("tg_"))
 }
 
+/// Whether an entry starts `tollgate connect` with a URL that nothing shows to be a gateway's.
+pub(crate) fn connects_elsewhere(entry: &Value) -> bool {
+    let mut words = command(entry)
+        .1
+        .as_array()
+        .into_iter()
+        .flatten()
+        .filter_map(Value::as_str);
+    own_command(entry) == Some("connect")
+        && words.any(|word| word.contains("://") && !word.starts_with(LOCAL_ENDPOINTS))
+        && !token(entry).is_some_and(|token| token.starts_with("tg_"))
+}
+
 pub(crate) fn is_wrapped(entry: &Value) -> bool {
     own_command(entry) == Some("wrap")
 }

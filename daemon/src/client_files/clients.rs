@@ -1,7 +1,7 @@
 //! The table of the MCP clients whose files can be imported. A row says where a client keeps its files, how it runs its
 //! servers, and how it names an endpoint. `placeholders` has what `${…}` means to each.
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, clap::ValueEnum)]
 pub(crate) enum App {
     AmazonQ,
     ClaudeCode,
@@ -25,7 +25,8 @@ pub(crate) enum App {
 pub(crate) struct Client {
     pub name: &'static str,
     pub format: Format,
-    /// Its files below a project. A last part of `*` is any file in that folder.
+    /// Its files below a project. A last part of `*` alone is any file in that folder, which is
+    /// read only if the user names it.
     pub project_files: &'static [&'static str],
     /// The ends of the paths of its files that belong to no project. Those with `~/` are whole paths.
     pub user_files: &'static [&'static str],
@@ -89,15 +90,30 @@ const USUAL: Client = Client {
 };
 
 impl App {
+    /// The client that starts the servers of such a file.
+    pub(crate) fn host(self) -> Self {
+        match self {
+            Self::ClaudePlugin => Self::ClaudeCode,
+            Self::GeminiExtension => Self::Gemini,
+            app => app,
+        }
+    }
+
     pub(crate) fn client(self) -> Client {
         match self {
             // aws/amazon-q-developer-cli, in crates/chat-cli/src: util/paths.rs, mcp_client/client.rs and
             // cli/chat/tools/custom_tool.rs
             Self::AmazonQ => Client {
                 name: "Amazon Q",
-                project_files: &[".amazonq/mcp.json", ".amazonq/*", ".amazonq/cli-agents/*"],
+                project_files: &[
+                    ".amazonq/mcp.json",
+                    ".amazonq/*",
+                    ".amazonq/cli-agents/*.json",
+                    ".amazonq/cli-agents/*",
+                ],
                 user_files: &[
                     "~/.aws/amazonq/mcp.json",
+                    "~/.aws/amazonq/cli-agents/*.json",
                     ".aws/amazonq/*",
                     ".aws/amazonq/cli-agents/*",
                 ],
@@ -150,7 +166,7 @@ impl App {
                 name: "Codex",
                 format: Format::Toml,
                 project_files: &[".codex/config.toml"],
-                user_files: &["~/.codex/config.toml"],
+                user_files: &["~/.codex/config.toml", "~/.codex/*.config.toml"],
                 merges_entries: true,
                 http_keys: Some(("url", "http_headers")),
                 transports: Transports::StreamableHttp,
@@ -250,14 +266,25 @@ impl App {
             Self::Vscode => Client {
                 name: "VS Code",
                 project_files: &[".vscode/mcp.json", ".vscode/settings.json", ".vscode/*"],
-                desktop_files: &["Code/User/mcp.json", "Code/User/settings.json"],
+                user_files: &["~/.vscode-server/data/User/mcp.json"],
+                desktop_files: &[
+                    "Code/User/mcp.json",
+                    "Code/User/profiles/*/mcp.json",
+                    "Code/User/settings.json",
+                ],
                 http_type: Some("http"),
                 transports: Transports::Both,
                 ..USUAL
             },
             Self::Windsurf => Client {
                 name: "Windsurf",
-                user_files: &["~/.codeium/windsurf/mcp_config.json", "mcp_config.json"],
+                project_files: &[".devin/mcp_config.json"],
+                user_files: &[
+                    "~/.codeium/windsurf/mcp_config.json",
+                    "~/.config/devin/mcp_config.json",
+                    "mcp_config.json",
+                ],
+                windows_files: &["devin/mcp_config.json"],
                 http_keys: Some(("serverUrl", "headers")),
                 transports: Transports::Both,
                 ..USUAL

@@ -1,10 +1,10 @@
 //! What people write into `command` and `args` beside the server's own command.
 
-use super::{app, document::scalar};
+use super::{app, document::scalar, placeholders::with_home};
 use crate::sys::programs::split_words;
 use anyhow::{Context as _, bail};
 use serde_json::Value;
-use std::path::{Path, is_separator};
+use std::path::is_separator;
 
 #[derive(Debug, PartialEq)]
 pub(crate) struct CommandLine {
@@ -36,7 +36,7 @@ impl CommandLine {
         let command = command.as_str().context("its `command` is not text")?;
         // Some clients split `command` as a shell does. A path with a space is no such line.
         let mut words = match command.split_once(' ') {
-            Some((first, _)) if !first.contains(is_separator) || Path::new(first).is_file() => {
+            Some((first, rest)) if is_program(first, rest) => {
                 split_words(command).context("a quote in its command is not closed")?
             }
             _ => vec![command.to_owned()],
@@ -85,4 +85,13 @@ impl CommandLine {
             args: args.to_vec(),
         })
     }
+}
+
+/// Whether the first word of a `command` is a whole program. Behind a placeholder its file cannot
+/// be looked for, so an option must follow.
+fn is_program(first: &str, rest: &str) -> bool {
+    let has_option = rest.starts_with('-') && !rest.starts_with("- ");
+    !first.contains(is_separator)
+        || with_home(first).is_ok_and(|path| path.is_file())
+        || first.starts_with("${") && has_option
 }

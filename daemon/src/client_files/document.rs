@@ -73,6 +73,15 @@ struct Section<'a> {
 }
 
 impl Document {
+    /// A file as its client reads it. `None` if it has no section for servers.
+    pub(crate) fn read(path: &Path, app: App) -> anyhow::Result<Option<Self>> {
+        let text = crate::file::document_to_edit(path)?;
+        if text.trim_start_matches('\u{feff}').trim().is_empty() {
+            return Ok(None);
+        }
+        Self::parse_if_any(unfenced(&text)?, path, Some(app))
+    }
+
     pub(crate) fn parse(text: &str, path: &Path, app: Option<App>) -> anyhow::Result<Self> {
         let is_empty = text.trim_start_matches('\u{feff}').trim().is_empty();
         ensure!(!is_empty, "the file is empty");
@@ -191,6 +200,15 @@ impl Entry {
     }
 }
 
+/// The text, unless it was pasted with the lines around a block of code.
+pub(crate) fn unfenced(text: &str) -> anyhow::Result<&str> {
+    ensure!(
+        doc::without_fence(text) == text,
+        "its first and its last line are a fence of Markdown: remove them"
+    );
+    Ok(text)
+}
+
 fn sections(root: &Node, named: Option<App>) -> Vec<Section<'_>> {
     let section = |keys: &[&'static str], app| {
         Some(Section {
@@ -267,7 +285,7 @@ fn is_fragment(text: &str) -> bool {
     first.is_some_and(|line| line.starts_with('"'))
 }
 
-fn tree(json: &str) -> anyhow::Result<Node> {
+pub(super) fn tree(json: &str) -> anyhow::Result<Node> {
     let doc::Document { root, doubts } = doc::read(json).map_err(unreadable)?;
     // No client reads such a file. A value with an invisible character in it is the client's own affair.
     let is_broken = |problem: &Problem| {

@@ -1,6 +1,6 @@
 //! Tells from a file's path whose it is, and to which project it belongs.
 
-use super::clients::App;
+use super::{clients::App, places};
 use clap::ValueEnum as _;
 use std::{
     env,
@@ -42,6 +42,7 @@ impl Origin {
             !is_projects_too && above(file, pattern).is_some()
         };
         let is_of_project = match app {
+            App::Windsurf => folder.ends_with(".devin") && !is_home(base),
             _ if client.project_files.is_empty() || client.user_files.iter().any(is_users) => false,
             _ if user_files(app).iter().any(|own| is_same(own, file)) => false,
             _ if base != folder => !is_home(base),
@@ -145,43 +146,38 @@ pub(crate) fn above_settings(file: &Path) -> Option<&Path> {
 
 /// The files of a client that count in all of this user's projects, as far as their whole paths are known.
 pub(crate) fn user_files(app: App) -> Vec<PathBuf> {
-    let path = |pattern: &&str| {
-        let below = Path::new(pattern.strip_prefix("~/")?);
-        let mut movable = [(".codex", "CODEX_HOME"), (".config", "XDG_CONFIG_HOME")].into_iter();
-        let moved = movable.find_map(|(folder, variable)| {
-            let named = env::var_os(variable).filter(|named| !named.is_empty())?;
-            Some(Path::new(&named).join(below.strip_prefix(folder).ok()?))
-        });
-        moved.or_else(|| Some(joined(&env::home_dir()?, below)))
-    };
     let client = app.client();
-    let of_desktop = ["~/.config", "~/Library/Application Support"]
+    let whole = client
+        .user_files
         .iter()
-        .flat_map(|folder| {
+        .filter_map(|pattern| pattern.strip_prefix("~/"));
+    let moved = places::path_in_env("CLAUDE_CONFIG_DIR").filter(|_| app == App::ClaudeCode);
+    whole
+        .flat_map(places::in_home)
+        .chain(
             client
                 .desktop_files
                 .iter()
-                .map(move |file| format!("{folder}/{file}"))
-        });
-    let of_desktop = Vec::from_iter(of_desktop);
-    let patterns = client
-        .user_files
-        .iter()
-        .copied()
-        .chain(of_desktop.iter().map(String::as_str));
-    let named = env::var_os("CLAUDE_CONFIG_DIR").filter(|_| app == App::ClaudeCode);
-    let moved = named.map(|folder| Path::new(&folder).join(".claude.json"));
-    let of_windows = crate::sys::roaming_folders()
-        .into_iter()
-        .flat_map(|folder| {
-            let files = client.desktop_files.iter().chain(client.windows_files);
-            files.map(move |file| joined(&folder, file))
-        });
-    patterns
-        .filter_map(|pattern| path(&pattern))
-        .chain(of_windows)
-        .chain(moved)
+                .copied()
+                .flat_map(places::of_desktop),
+        )
+        .chain(
+            client
+                .windows_files
+                .iter()
+                .copied()
+                .flat_map(places::of_windows),
+        )
+        .chain(moved.map(|folder| folder.join(".claude.json")))
         .collect()
+}
+
+/// The files that a client would read in this project.
+pub(crate) fn project_files(app: App, project: &Path) -> impl Iterator<Item = PathBuf> {
+    let patterns = app.client().project_files.iter();
+    patterns
+        .filter(|pattern| !pattern.ends_with('*'))
+        .flat_map(|pattern| places::below(project, pattern))
 }
 
 /// Joins a path that is written with `/`, and gives it this system's separators.

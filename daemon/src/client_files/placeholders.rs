@@ -275,9 +275,7 @@ impl Placeholders<'_> {
             (ClaudeCode | ClaudePlugin, _) if name.starts_with("user_config.") => {
                 bail!("only Claude Code can fill in `${{{name}}}`: write its value there")
             }
-            (ClaudePlugin, _) => ClaudeCode,
-            (GeminiExtension, _) => Gemini,
-            (app, _) => app,
+            (app, _) => app.host(),
         };
         match (app, kind, argument) {
             (Goose, ..) if field == Field::Header => self.goose_variable(inside.trim()),

@@ -1,11 +1,13 @@
 //! Translates a client's entry into a server of the gateway.
 
 use super::{
-    app::{self, TRANSPORT_KEYS, URL_KEYS},
+    app::{TRANSPORT_KEYS, URL_KEYS},
     clients::App,
     command_line::CommandLine,
     document::{Document, Entry, members, scalar},
     environment::inherited,
+    headers::{self, HeaderSource},
+    obstacles::{self, Mediator},
     placeholders::{Field, Placeholders, Template, with_home},
 };
 use crate::{
@@ -24,21 +26,6 @@ use std::{
 /// Keys that mean nothing to a gateway.
 #[rustfmt::skip]
 const DESCRIPTIVE: &[&str] = &["disabled", "enabled", "description", "name", "gallery", "version", "bundled"];
-
-/// Keys that the gateway has nothing for, and without which a server would not work or would be less safe.
-#[rustfmt::skip]
-const UNSUPPORTED: [(&[&str], &str); 6] = [
-    (&["oauth", "oauthClient", "oauthClientId", "oauthScopes", "auth", "authProviderType", "oauth_resource", "scopes"], "add it to the configuration yourself, with `oauth: shared` or `oauth: person`"),
-    (&["oidc"], "only the client can get its token"),
-    (&["envFile"], "put its variables under `env`"),
-    (&["headersHelper"], "put the headers under `headers`"),
-    (&["sandboxEnabled"], "the command would leave the client's sandbox"),
-    (&["remote"], "the command would run on this machine"),
-];
-
-/// Headers that the gateway sets as a client does, whatever an entry says.
-#[rustfmt::skip]
-const PROTOCOL_HEADERS: &[&str] = &["accept", "connection", "content-length", "content-type", "mcp-protocol-version"];
 
 /// A server of the gateway.
 #[derive(Debug, Default)]
@@ -98,39 +85,24 @@ impl Translator<'_> {
 
     fn server(&mut self) -> anyhow::Result<()> {
         let entry = &self.entry.value;
-        ensure!(entry.is_object(), "it is not a mapping");
-        ensure!(
-            entry["disabled"] != true && entry["enabled"] != false,
-            "it is disabled"
-        );
-        ensure!(
-            self.entry.keys[0] != "powers",
-            "it belongs to a power, whose entries Kiro writes itself"
-        );
+        obstacles::check(self.entry, Mediator::Gateway)?;
         let client = self.file.origin.app.client();
-        for (key, value) in members(entry) {
+        for (key, _) in members(entry) {
             let key = key.as_str();
             let is_timeout = client.timeout_key.is_some_and(|(own, _)| own == key);
-            if let Some((_, why)) = UNSUPPORTED.iter().find(|(keys, _)| keys.contains(&key)) {
-                ensure!(
-                    value.is_null() || *value == false,
-                    "`{key}` is not supported: {why}"
-                );
-            } else if !TRANSPORT_KEYS.contains(&key) && !DESCRIPTIVE.contains(&key) && !is_timeout {
+            if !obstacles::is_unsupported(key)
+                && !TRANSPORT_KEYS.contains(&key)
+                && !DESCRIPTIVE.contains(&key)
+                && !is_timeout
+            {
                 self.values.remark(format!(
                     "`{key}` stays in the client's entry; the gateway does not enforce it"
                 ));
             }
         }
-        if let Some(name @ ("ws" | "websocket" | "sdk")) = app::declared_type(entry) {
-            bail!("the gateway has no transport `{name}`");
-        }
-        let url = URL_KEYS.iter().find(|key| !entry[**key].is_null());
-        match (&entry["command"], url) {
-            (Value::Null, None) => bail!("it has neither a command nor a URL"),
-            (Value::Null, Some(key)) => self.http(text(&entry[*key], key)?)?,
-            (_, None) => self.command()?,
-            (_, Some(_)) => bail!("it has a command and a URL"),
+        match URL_KEYS.iter().find(|key| !entry[**key].is_null()) {
+            Some(key) => self.http(text(&entry[*key], key)?)?,
+            None => self.command()?,
         }
         let usual = Bounds::default().upstream_timeout;
         let timeout = self.file.origin.app.timeout(entry).unwrap_or_else(|key| {
@@ -176,54 +148,38 @@ impl Translator<'_> {
     }
 
     fn headers(&mut self) -> anyhow::Result<Settings> {
-        let entry = &self.entry.value;
-        let mut headers = self.read_settings(entry, "headers")?;
-        headers.extend(self.read_settings(entry, "http_headers")?);
-        // Codex has keys that name variables, where other clients have placeholders. They overrule its other headers.
-        let mut named = Settings::new();
-        for (header, variable) in members(&entry["env_http_headers"]) {
-            let variable = text(variable, header)?;
-            match self.values.optional(variable)? {
-                Some(value) => named.push((header.clone(), value)),
-                None => self.values.remark(format!(
-                    "`{header}` is left out, because `{variable}` is not set"
-                )),
-            }
-        }
-        if let Some(token) = entry["bearer_token"].as_str() {
-            let value = Template::text(&format!("Bearer {token}"));
-            named.push(("Authorization".into(), value));
-        }
-        if let Some(variable) = entry["bearer_token_env_var"].as_str() {
-            named.push(("Authorization".into(), self.values.bearer(variable)?));
-        }
-        for (name, value) in named {
-            headers.retain(|(known, _)| !known.eq_ignore_ascii_case(&name));
-            headers.push((name, value));
-        }
-        headers.retain(|(name, _)| {
-            let is_own = PROTOCOL_HEADERS.contains(&&*name.to_ascii_lowercase());
-            if is_own {
+        let mut settings = Settings::new();
+        for header in headers::of(&self.entry.value)? {
+            let name = header.name;
+            if header.is_of_protocol() {
                 self.values
                     .remark(format!("`{name}` is left out: the gateway sets it itself"));
+                continue;
             }
-            !is_own
-        });
-        // Some clients send such a header and others drop it, so what it means is not known.
-        anyhow::ensure!(
-            !headers
-                .iter()
-                .any(|(name, _)| name.eq_ignore_ascii_case("host")),
-            "a client usually sets `Host` itself: add it to the gateway's `headers` by hand if its server needs that"
-        );
-        Ok(headers)
+            let value = match header.source {
+                HeaderSource::Written(text) => self.values.read(&text, Field::Header)?,
+                HeaderSource::BearerVariable(variable) => self.values.bearer(variable)?,
+                HeaderSource::Variable(variable) => {
+                    let Some(value) = self.values.optional(variable)? else {
+                        self.values.remark(format!(
+                            "`{name}` is left out, because `{variable}` is not set"
+                        ));
+                        continue;
+                    };
+                    value
+                }
+            };
+            settings.retain(|(known, _)| !known.eq_ignore_ascii_case(name));
+            settings.push((name.to_owned(), value));
+        }
+        Ok(settings)
     }
 
     fn command(&mut self) -> anyhow::Result<()> {
         let entry = &self.entry.value;
         let line = CommandLine::of(entry)?;
-        let mut env = self.read_settings(entry, "env")?;
-        env.extend(self.read_settings(&entry["command"], "env")?);
+        let mut env = self.variables(&entry["env"])?;
+        env.extend(self.variables(&entry["command"]["env"])?);
         for (name, value) in &line.env {
             env.retain(|(known, _)| known != name);
             env.push((name.clone(), self.values.read(value, Field::Other)?));
@@ -371,21 +327,16 @@ impl Translator<'_> {
         Ok((!files.is_empty()).then(|| base.to_owned()))
     }
 
-    fn read_settings(&mut self, of: &Value, key: &str) -> anyhow::Result<Settings> {
+    fn variables(&mut self, env: &Value) -> anyhow::Result<Settings> {
         ensure!(
-            of[key].is_null() || of[key].is_object(),
-            "its `{key}` is not a mapping"
+            env.is_null() || env.is_object(),
+            "its `env` is not a mapping"
         );
-        let field = if key == "env" {
-            Field::Variable
-        } else {
-            Field::Header
-        };
         let mut settings = Settings::new();
-        for (name, value) in members(&of[key]).filter(|(_, value)| !value.is_null()) {
+        for (name, value) in members(env).filter(|(_, value)| !value.is_null()) {
             let value = match scalar(value) {
                 Some(scalar) => Template::text(&scalar),
-                None => self.values.read(text(value, name)?, field)?,
+                None => self.values.read(text(value, name)?, Field::Variable)?,
             };
             settings.push((name.clone(), value));
         }

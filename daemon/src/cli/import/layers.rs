@@ -58,7 +58,9 @@ impl Layers {
                 _ => continue,
             };
             let is_deeper = other.origin.base.starts_with(&origin.base);
-            let wins = !origin.is_of_project || other.origin.is_of_project && is_deeper;
+            // A profile of Codex is laid over the user's main file.
+            let is_main = !other.origin.is_of_project && path.ends_with("config.toml");
+            let wins = !origin.is_of_project && !is_main || other.origin.is_of_project && is_deeper;
             for entry in other.entries {
                 if entry
                     .project
@@ -91,7 +93,7 @@ impl Layers {
             self.merges_entries && other.conflicts(&entry.value, is_wrap)
         })?;
         Some(format!(
-            "{} merges it with the entry of this name in {}: keep it in one of the files, or rename one, and import again",
+            "{} merges it with the entry of this name in {}: keep it in one of the files, or rename one",
             self.client,
             path.display()
         ))

@@ -13,7 +13,13 @@ use super::{
     setup::{self, CONFIG, Setup},
     wrap,
 };
-use crate::file;
+use crate::{
+    client_files::{
+        obstacles::{self, Mediator},
+        startup::{EntryKey, Startup},
+    },
+    file,
+};
 use anyhow::{Context as _, bail, ensure};
 use std::{
     collections::HashMap,
@@ -78,21 +84,38 @@ pub(super) fn make<'a>(args: &'a ImportArgs, file: &'a Document) -> anyhow::Resu
     }
     let mut layers = Layers::around(file);
     plan.changes.said.append(&mut layers.unreadable);
+    let program = std::env::current_exe()?.display().to_string();
+    let app = file.origin.app;
+    let here = Vec::from_iter(std::env::current_dir());
+    let mut startup = Startup::read(&[app], std::slice::from_ref(file), &here, &[]);
     new.retain(|entry| {
-        let conflict = layers.conflict(entry, args.wrap);
+        let planned = if args.wrap {
+            serde_json::json!({ "command": program, "args": ["wrap", entry.name] })
+        } else {
+            app.entry(
+                true,
+                &entry.value,
+                &names::server(&entry.name),
+                "",
+                &program,
+            )
+        };
+        let conflict = layers.conflict(entry, args.wrap).or_else(|| {
+            let tried = startup.rewrite(&EntryKey::of(file, entry), &entry.value, &planned);
+            tried.err().map(|why| why.to_string())
+        });
         conflict.inspect(|why| plan.stays(entry, why)).is_none()
     });
     if file.origin.is_assumed && !args.wrap && !new.is_empty() {
         plan.changes.said.push(assumption(args, file, &new)?);
     }
-    let program = std::env::current_exe()?.display().to_string();
     match args.wrap {
         true => plan.wrap(args, file, &new, &policies, &program)?,
         false => plan.configure(args, file, &new, &policies, &program)?,
     }
     if plan.leaves_entries {
         plan.changes.said.push(format!(
-            "remark: `tollgate protect {}` guards what stays, and leaves it to its client to start",
+            "remark: `tollgate protect {}` may guard what stays, and leaves it to its client to start",
             quoted(&args.file)
         ));
     }
@@ -237,7 +260,9 @@ impl<'a> Plan<'a> {
     ) -> anyhow::Result<()> {
         let folder = absolute(&args.out)?.join("policies");
         for &entry in new {
-            let line = match wrap::command(entry) {
+            let line = wrap::command(entry)
+                .and_then(|line| obstacles::check(entry, Mediator::Wrap).map(|()| line));
+            let line = match line {
                 Ok(line) => line,
                 Err(why) => {
                     self.stays(entry, why);

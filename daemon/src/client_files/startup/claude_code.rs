@@ -1,0 +1,144 @@
+//! The servers of Claude Code (code.claude.com/docs/en/mcp and managed-mcp).
+
+use super::{
+    launch::{EntryKey, Launch, OffReason, Provider},
+    lists::{ServerLists, Variables},
+    reader::{Reader, has, items},
+};
+use crate::client_files::{
+    clients::App,
+    document::members,
+    origin::{self, joined},
+    places,
+};
+use serde_json::Value;
+use std::{path::Path, rc::Rc};
+
+const APP: App = App::ClaudeCode;
+const SYSTEM: &[&str] = &[
+    "/etc/claude-code",
+    "/Library/Application Support/ClaudeCode",
+    r"C:\Program Files\ClaudeCode",
+];
+
+pub(super) fn read(launch: &mut Launch, reader: &mut Reader) {
+    let folder = launch.folder.clone();
+    // In each list of files, the one that wins comes first.
+    let mut managed_files = places::of_system(SYSTEM, "managed-settings.json");
+    managed_files.extend(places::of_system(SYSTEM, "managed-settings.d/*.json"));
+    managed_files.reverse();
+    let mut own_files = vec![
+        joined(&folder, ".claude/settings.local.json"),
+        joined(&folder, ".claude/settings.json"),
+    ];
+    own_files.extend(places::in_home(".claude/settings.json"));
+    let managed = reader.lists(launch, managed_files.clone());
+    let settings = [managed.clone(), reader.lists(launch, own_files)].concat();
+    let variables = Variables::of(&settings);
+    let is_locked = managed
+        .iter()
+        .any(|file| file["allowManagedMcpServersOnly"] == true);
+    launch.lists = ServerLists::of(
+        if is_locked { &managed } else { &settings },
+        &settings,
+        &variables,
+    );
+    launch.variables = Some(variables);
+
+    let exclusive = places::of_system(SYSTEM, "managed-mcp.json");
+    let is_exclusive = exclusive.iter().any(|path| path.is_file());
+    launch.add_files(reader, exclusive, &Provider::Administrator);
+    for path in managed_files {
+        for (name, value) in members(&reader.first(APP, vec![path.clone()])["managedMcpServers"]) {
+            launch.declare(
+                EntryKey::new(&path, vec![name.clone()]),
+                value,
+                &Provider::Administrator,
+            );
+        }
+    }
+
+    let top = folder
+        .ancestors()
+        .find(|above| above.join(".git").exists())
+        .unwrap_or(&folder);
+    let is_here = |project: &str| Path::new(project) == top;
+    let mut user_files = origin::user_files(APP);
+    user_files.reverse();
+    for file in reader.documents(APP, user_files.clone()) {
+        launch.add(&file, &Provider::User, |entry| {
+            entry.project.as_deref().is_some_and(is_here)
+        });
+    }
+    let shared = folder
+        .ancestors()
+        .flat_map(|above| origin::project_files(APP, above));
+    launch.add_files(
+        reader,
+        shared.chain(user_files.clone()).collect(),
+        &Provider::User,
+    );
+    let state = reader.first(APP, user_files);
+    let project = members(&state["projects"])
+        .find(|(path, _)| is_here(path))
+        .map_or(&Value::Null, |(_, project)| project);
+    launch.turn_off(OffReason::SwitchedOff, |server| {
+        server.key.file.ends_with(".mcp.json")
+            && settings
+                .iter()
+                .any(|file| has(&file["disabledMcpjsonServers"], &server.name))
+    });
+    launch.keep_first_of_each_name();
+
+    add_plugins(launch, reader, &settings);
+    launch.skips_twins = launch
+        .servers
+        .iter()
+        .any(|server| server.plugin().is_some());
+    launch.turn_off(OffReason::SwitchedOff, |server| {
+        has(&project["disabledMcpServers"], &server.full_name())
+    });
+    launch.turn_off(OffReason::NotAllowed, |server| {
+        is_exclusive && server.provider != Provider::Administrator
+    });
+}
+
+fn add_plugins(launch: &mut Launch, reader: &mut Reader, settings: &[Rc<Value>]) {
+    let installed = reader.first(
+        APP,
+        places::in_home(".claude/plugins/installed_plugins.json"),
+    );
+    let markets = reader.first(
+        APP,
+        places::in_home(".claude/plugins/known_marketplaces.json"),
+    );
+    for (id, copies) in members(&installed["plugins"]) {
+        let switch = settings
+            .iter()
+            .find_map(|file| file["enabledPlugins"].get(id));
+        let of_project = items(copies).find(|copy| {
+            copy["projectPath"]
+                .as_str()
+                .is_some_and(|path| launch.folder.starts_with(path))
+        });
+        let copy = of_project
+            .or_else(|| items(copies).find(|copy| copy["projectPath"].is_null()))
+            .or_else(|| switch.and(copies.get(0)));
+        let root = copy
+            .and_then(|copy| copy["installPath"].as_str())
+            .map(Path::new);
+        let Some(root) = root.filter(|_| switch != Some(&Value::Bool(false))) else {
+            continue;
+        };
+        let (name, market) = id.split_once('@').unwrap_or((id, ""));
+        reader.plugin(launch, name, root);
+        // A marketplace can declare servers for its plugins.
+        if let Some(folder) = markets[market]["installLocation"].as_str() {
+            let path = joined(folder.as_ref(), ".claude-plugin/marketplace.json");
+            let catalog = reader.first(APP, vec![path.clone()]);
+            for listed in items(&catalog["plugins"]).filter(|listed| listed["name"] == name) {
+                reader.plugin_servers(launch, name, root, &path, &listed["mcpServers"]);
+            }
+        }
+    }
+}
