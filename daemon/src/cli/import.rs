@@ -14,7 +14,7 @@ mod wrap;
 mod yaml;
 
 pub use protect::{ProtectArgs, run as protect};
-pub(super) use protect::{ProtectedArgs, ProtectedServer, WrapAdmin, protected_states};
+pub(super) use protect::{ProtectedArgs, ProtectedServer, WrapAdmin, overview, protected_states};
 
 use crate::{
     cli::{exposure, service},

@@ -160,6 +160,20 @@ fn replace(path: &Path, new: Option<AtomicFile>) -> io::Result<()> {
     }
 }
 
+/// Fails for a file that is read-only, or whose replacement could not be made like it.
+pub(super) fn ensure_replaceable(path: &Path) -> anyhow::Result<()> {
+    let real = path.canonicalize()?;
+    let about = real.metadata()?;
+    // Only root can give the replacement another owner.
+    let is_own = sys::own_user().is_none_or(|user| user == 0 || sys::user_of(&about) == Some(user));
+    ensure!(
+        is_own && !about.permissions().readonly() && real.ancestors().take(2).all(sys::is_writable),
+        "{} is read-only or another user's: make it yours and writable, with its folder, or change what generates it",
+        path.display()
+    );
+    Ok(())
+}
+
 /// In a project that somebody else prepared, a link could lead to any file of the user.
 pub(super) fn not_a_link(path: PathBuf) -> anyhow::Result<PathBuf> {
     ensure!(

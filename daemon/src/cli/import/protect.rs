@@ -1,31 +1,45 @@
 //! `tollgate protect`: puts `tollgate wrap` before the servers in all files of a user's clients
 //! (docs/src/protect.md).
 //!
-//! `discovery` finds the files, `entry` rewrites one entry, and `plan` or `undo` collects all
-//! changes, which are written together or not at all. When a client starts such an entry, `located`
-//! finds it in its file, `registry` says whose rules apply, and `rules` reads the baseline, the
-//! policies and the exceptions. `admin` shows all of them to the dashboard.
+//! `discovery` finds the files, `survey` decides about each server, and `entry` rewrites one.
+//! `plan` or `undo` collects all changes, which are written together or not at all.
+//!
+//! When a client starts such an entry, `located` finds it in its file, `registry` says whose rules
+//! apply, and `rules` reads them. `admin` shows all of them to the dashboard.
 
 mod admin;
-mod combine;
+mod allow;
+mod change;
 mod discovery;
 mod entry;
 mod exceptions;
 mod first_format;
 mod guarded;
 mod located;
+mod outlook;
+pub(in crate::cli) mod overview;
 mod plan;
+mod plan_rules;
+mod program;
 mod registry;
 mod remote;
 mod repository;
 mod rules;
 mod server;
+mod server_file;
+mod survey;
 mod undo;
 
 pub(in crate::cli) use admin::WrapAdmin;
 pub(in crate::cli) use server::{ProtectedArgs, ProtectedServer, protected_states};
+use survey::{Coverage, UNSEEN, coverage};
 
-use super::{changes::Changes, document::Document, read};
+use super::{
+    changes::Changes,
+    clients::App,
+    document::{Document, Entry},
+    read,
+};
 use crate::cli::{status::print_json, table::table};
 use anyhow::{bail, ensure};
 use proto::policy::Posture;
@@ -61,12 +75,12 @@ pub struct ProtectArgs {
     /// Also protect this server at a URL, although it may need a sign-in. May be repeated
     #[arg(long, value_name = "SERVER")]
     include: Vec<String>,
-    /// Let one tool of a protected server pass without asking, until its command, URL or variables change
-    #[arg(long, value_name = "SERVER/TOOL", conflicts_with_all = ["posture", "include", "undo", "yes", "dry_run", "json"])]
-    allow: Option<String>,
     /// Take Tollgate out of these files again
     #[arg(long, conflicts_with_all = ["posture", "include"])]
     undo: bool,
+    /// With --undo: in all projects on this machine, as before you uninstall Tollgate
+    #[arg(long, requires = "undo", conflicts_with = "files")]
+    all: bool,
     /// Change the files without asking
     #[arg(short, long)]
     yes: bool,
@@ -76,18 +90,25 @@ pub struct ProtectArgs {
     /// Print one JSON object, with `servers`, `changed` and `remarks`
     #[arg(long)]
     json: bool,
+    #[command(flatten)]
+    exception: allow::ExceptionArgs,
 }
 
 /// What becomes of an entry, or of a file that cannot be read.
 #[derive(Debug, PartialEq, Serialize)]
-struct ServerRow {
-    client: &'static str,
-    file: PathBuf,
-    name: Option<String>,
+pub(in crate::cli) struct ServerRow {
+    pub client: &'static str,
+    pub file: PathBuf,
+    pub name: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub project: Option<PathBuf>,
     state: State,
+    /// Why its client does not start it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    not_started: Option<String>,
     /// Why it is not protected, and what to do.
     #[serde(skip_serializing_if = "Option::is_none")]
-    why: Option<String>,
+    pub why: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     policy: Option<PathBuf>,
     /// Further policies that apply to it.
@@ -110,17 +131,35 @@ enum State {
 }
 
 impl ServerRow {
-    fn new(file: &Document, name: String, state: State) -> Self {
+    fn of_entry(file: &Document, entry: &Entry, state: State) -> Self {
         Self {
-            client: file.origin.app.client().name,
-            file: file.path.clone(),
-            name: Some(name),
+            project: file.project(entry).map(Path::to_owned),
+            ..Self::new(file.origin.app, &file.path, Some(entry.title()), state)
+        }
+    }
+
+    fn new(app: App, file: &Path, name: Option<String>, state: State) -> Self {
+        Self {
+            client: app.client().name,
+            file: file.to_owned(),
+            name,
+            project: None,
+            not_started: None,
             state,
             why: None,
             policy: None,
             other_policies: Vec::new(),
             lapsed_exceptions: Vec::new(),
         }
+    }
+
+    fn leave(&mut self, why: String) {
+        self.state = State::NotProtected;
+        self.why = Some(why);
+    }
+
+    pub(in crate::cli) fn title(&self) -> String {
+        self.name.clone().unwrap_or_else(|| shown(&self.file))
     }
 }
 
@@ -135,12 +174,14 @@ struct Plan {
     /// What the baseline will do, as a sentence.
     effect: String,
     changes_baseline: bool,
+    /// An undo leaves Tollgate in a file.
+    has_failed: bool,
 }
 
 /// Runs `tollgate protect`.
 pub fn run(args: &ProtectArgs) -> anyhow::Result<ExitCode> {
-    if let Some(named) = &args.allow {
-        return exceptions::allow(named, &discovery::files(&args.files)?.0);
+    if args.exception.is_given() {
+        return allow::run(&args.exception, &discovery::files(&args.files)?.documents);
     }
     let make = || {
         if args.undo {
@@ -151,7 +192,7 @@ pub fn run(args: &ProtectArgs) -> anyhow::Result<ExitCode> {
     };
     let mut plan = make()?;
     if !args.json {
-        plan.show();
+        plan.show(args);
     }
     let has_work = !plan.changed.is_empty() || plan.changes_baseline;
     if has_work && !args.dry_run && !args.yes {
@@ -174,6 +215,7 @@ pub fn run(args: &ProtectArgs) -> anyhow::Result<ExitCode> {
         "dry_run": args.dry_run,
     });
     let closing = plan.closing(args, has_work);
+    let code = ExitCode::from(u8::from(plan.has_failed));
     if !args.dry_run {
         plan.commit()?;
     }
@@ -182,11 +224,11 @@ pub fn run(args: &ProtectArgs) -> anyhow::Result<ExitCode> {
     } else {
         closing.iter().for_each(|line| report!("{line}"));
     }
-    Ok(ExitCode::SUCCESS)
+    Ok(code)
 }
 
 impl Plan {
-    fn show(&self) {
+    fn show(&self, args: &ProtectArgs) {
         let is_listed = |row: &&ServerRow| row.state != State::NotProtected;
         let listed = Vec::from_iter(self.servers.iter().filter(is_listed));
         let rows = listed
@@ -206,10 +248,15 @@ impl Plan {
         if !listed.is_empty() {
             print!("{}", table(&["CLIENT", "FILE", "SERVERS"], &[], rows));
         }
-        for row in self.servers.iter().filter(|row| !is_listed(row)) {
-            let name = row.name.clone().unwrap_or_else(|| shown(&row.file));
-            let why = row.why.as_deref().unwrap_or_default();
-            report!("Not protected: {name} ({}): {why}", row.client);
+        for row in &self.servers {
+            if let Some(why) = &row.not_started {
+                report!("Not started: {} ({}): {why}", row.title(), row.client);
+            } else if let Some(why) = &row.why {
+                report!("Not protected: {} ({}): {why}", row.title(), row.client);
+            }
+        }
+        if !args.undo {
+            report!("{UNSEEN}");
         }
         self.remarks.iter().for_each(|remark| remark!("{remark}"));
     }
@@ -242,6 +289,7 @@ impl Plan {
             lines.extend(
                 [
                     "  tollgate dashboard         shows what your agents do, and the calls that wait for you",
+                    "  tollgate status            lists what is protected, what is not, and your exceptions",
                     "  tollgate protect --undo    puts your files back",
                     "The baseline and a policy for each server are in ~/.config/tollgate.",
                 ]

@@ -1,6 +1,7 @@
 //! What `protect` and its undo do to the files of clients.
 
 use serde_json::{Value, json};
+use std::{fs, os::unix::fs::PermissionsExt as _};
 use support::setups::{
     import::assert_says,
     protect::{BASELINE, Laptop, SHOP, demo_entry},
@@ -187,4 +188,100 @@ fn the_path_is_used_and_told_where_a_client_would_not_find_the_name() {
         laptop.json(SHOP)["mcpServers"]["demo"]["command"],
         laptop.path("bin/tollgate")
     );
+}
+
+fn set_mode(laptop: &Laptop, file: &str, mode: u32) {
+    fs::set_permissions(laptop.path(file), fs::Permissions::from_mode(mode)).unwrap();
+}
+
+#[test]
+fn a_file_that_cannot_be_changed_is_named_and_the_others_are_protected() {
+    let plain = json!({ "mcpServers": { "demo": demo_entry() } }).to_string();
+    for (text, mode, why) in [
+        (plain.clone(), 0o444, "is read-only"),
+        (
+            format!("```json\n{plain}\n```\n"),
+            0o644,
+            "fence of Markdown",
+        ),
+        (
+            "mcpServers:\n  demo:\n    command: cat\n".to_owned(),
+            0o644,
+            "not JSON",
+        ),
+    ] {
+        let file = "home/.cursor/mcp.json";
+        let laptop = Laptop::with(SHOP, &plain);
+        laptop.write(file, &text);
+        set_mode(&laptop, file, mode);
+        assert_says(&laptop.protect("--yes").unwrap(), why);
+        assert_says(&laptop.read(SHOP), "--protected");
+        assert_eq!(laptop.read(file), text);
+    }
+}
+
+#[test]
+fn a_tracked_file_is_named_before_the_question() {
+    let laptop = Laptop::of(SHOP, &json!({ "demo": demo_entry() }));
+    fs::remove_dir_all(laptop.path("home/shop/.git")).unwrap();
+    for (words, is_tracked) in [(["init", "--quiet"], false), (["add", ".mcp.json"], true)] {
+        assert!(
+            laptop
+                .program_in("home/shop", "git")
+                .args(words)
+                .status()
+                .unwrap()
+                .success()
+        );
+        let said = laptop.answering("n", "").unwrap_err();
+        assert_eq!(
+            said.contains("colleagues will need Tollgate"),
+            is_tracked,
+            "{said}"
+        );
+    }
+}
+
+#[test]
+fn one_undo_covers_the_machine_and_fails_while_a_file_stays() {
+    let laptop = Laptop::of(SHOP, &json!({ "demo": demo_entry() }));
+    let original = laptop.read(SHOP);
+    let others = [
+        "home/blog/.cursor/mcp.json",
+        "home/odd/servers.json",
+        "home/.claude.json",
+    ];
+    others.iter().for_each(|file| laptop.write(file, &original));
+    laptop.protect("--yes").unwrap();
+    laptop.run_in("home/blog", "protect --yes").unwrap();
+    laptop
+        .run_in("home/odd", "protect --yes servers.json")
+        .unwrap();
+
+    let undo = || laptop.run_in("home", "protect --undo --all --yes");
+    set_mode(&laptop, SHOP, 0o444);
+    assert_says(&undo().unwrap_err(), "~/shop/.mcp.json stays protected");
+    others
+        .iter()
+        .for_each(|file| assert_eq!(laptop.read(file), original));
+    set_mode(&laptop, SHOP, 0o644);
+    undo().unwrap();
+    assert_eq!(laptop.read(SHOP), original);
+}
+
+#[test]
+fn a_whole_command_line_is_split_behind_the_home_or_a_placeholder() {
+    for program in ["~/bin/notes", "${workspaceFolder}/notes"] {
+        let file = "home/shop/.cursor/mcp.json";
+        let laptop = Laptop::of(
+            file,
+            &json!({ "a": { "command": format!("{program} --stdio") } }),
+        );
+        laptop.write("home/bin/notes", "");
+        laptop.protect("--yes").unwrap();
+        assert_eq!(
+            parts(&laptop, file, "mcpServers", "a").0[9..],
+            [program, "--stdio"]
+        );
+    }
 }

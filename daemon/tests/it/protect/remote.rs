@@ -80,3 +80,52 @@ fn a_server_that_may_sign_in_is_protected_only_on_request() {
     assert_says(&laptop.protect("--include doc").unwrap_err(), "`doc`");
     assert_eq!(state("--yes --include docs"), "new");
 }
+
+#[test]
+fn a_header_is_written_only_if_wrap_takes_it() {
+    for (header, state) in [
+        ("Accept", "new"),
+        ("Host", "not_protected"),
+        ("Two words", "not_protected"),
+    ] {
+        let entry =
+            json!({ "type": "http", "url": "http://127.0.0.1:1/mcp", "headers": { header: "a" } });
+        let laptop = Laptop::of(SHOP, &json!({ "docs": entry }));
+        assert_eq!(
+            laptop.rows("home/shop", "--yes")[0]["state"],
+            state,
+            "{header}"
+        );
+        assert!(!laptop.read(SHOP).contains("--header"));
+    }
+}
+
+#[test]
+fn an_entry_with_the_proxy_of_an_earlier_release_comes_back_byte_for_byte() {
+    let entry = json!({ "type": "http", "url": "https://mcp.example.com/mcp", "headers": { "Accept": "*/*", "X-Api-Key": "a" } });
+    let laptop = Laptop::of(SHOP, &json!({ "docs": entry }));
+    let original = laptop.read(SHOP);
+    laptop.protect("--yes").unwrap();
+    laptop.write(
+        SHOP,
+        &laptop
+            .read(SHOP)
+            .replace(r#""--transport""#, r#""--proxy", "env", "--transport""#),
+    );
+    laptop.protect("--undo --yes").unwrap();
+    assert_eq!(laptop.read(SHOP), original);
+}
+
+#[test]
+fn connect_with_any_url_is_not_taken_for_a_gateway() {
+    let entry =
+        json!({ "command": "tollgate", "args": ["connect", "https://mcp.example.com/mcp"] });
+    let laptop = Laptop::of(SHOP, &json!({ "far": entry }));
+    assert_says(&laptop.protect("--yes").unwrap(), "--include far");
+    assert_eq!(
+        laptop.rows("home/shop", "--yes --include far")[0]["state"],
+        "new"
+    );
+    laptop.protect("--undo --yes").unwrap();
+    assert_eq!(laptop.json(SHOP)["mcpServers"]["far"], entry);
+}

@@ -1,70 +1,95 @@
 //! Finds the files of a user's clients.
 
-use super::{ServerRow, State};
-use crate::cli::import::{clients::App, document::Document, origin, read};
+use super::{repository::real_path, server::ProtectedServer};
+use crate::{
+    cli::import::{
+        clients::App,
+        document::{Document, unfenced},
+        origin, read,
+    },
+    client_files::startup::UnreadableFile,
+};
 use anyhow::Context as _;
 use clap::ValueEnum as _;
 use std::{
-    collections::HashSet,
+    collections::{BTreeSet, HashSet},
     env,
     path::{Path, PathBuf, absolute},
 };
 
-/// The files that are named, or else all that have servers. Of the latter, those that cannot be
-/// read are returned apart.
-pub(super) fn files(named: &[PathBuf]) -> anyhow::Result<(Vec<Document>, Vec<ServerRow>)> {
-    let mut seen = HashSet::new();
-    let mut is_new =
-        |path: &Path| seen.insert(dunce::canonicalize(path).unwrap_or_else(|_| path.into()));
-    let mut found = Vec::new();
-    let mut unreadable = Vec::new();
-    for path in named.iter().filter(|path| is_new(path)) {
+pub(super) use crate::client_files::origin::project_files as files_of;
+
+#[derive(Default)]
+pub(super) struct ClientFiles {
+    pub documents: Vec<Document>,
+    pub unreadable: Vec<UnreadableFile>,
+    /// The projects that they count in.
+    pub folders: Vec<PathBuf>,
+    seen: HashSet<PathBuf>,
+}
+
+/// The files that are named, or else all of the user and of the present project that have servers.
+pub(super) fn files(named: &[PathBuf]) -> anyhow::Result<ClientFiles> {
+    let mut files = ClientFiles::default();
+    if named.is_empty() {
+        files.add_projects(project_folders()?);
+        for &app in App::value_variants() {
+            origin::user_files(app)
+                .into_iter()
+                .for_each(|path| files.add(app, path));
+        }
+    }
+    for path in named
+        .iter()
+        .filter(|path| files.seen.insert(real_path(path)))
+    {
         let shown = || path.display().to_string();
         let text = read(path)?.with_context(|| format!("{}: there is no such file", shown()))?;
         let path = absolute(path)?;
-        found.push(Document::parse(&text, &path, origin::client_of(&path)).with_context(shown)?);
+        let parsed =
+            unfenced(&text).and_then(|text| Document::parse(text, &path, origin::client_of(&path)));
+        files.documents.push(parsed.with_context(shown)?);
     }
-    if !named.is_empty() {
-        return Ok((found, unreadable));
-    }
-    let of_project = project_folders()?
-        .into_iter()
-        .flat_map(|folder| project_files(&folder));
-    let apps = App::value_variants().iter();
-    let of_user = apps.flat_map(|app| {
-        origin::user_files(*app)
-            .into_iter()
-            .map(|path| (*app, path))
-    });
-    for (app, path) in of_project
-        .chain(of_user)
-        .filter(|(_, path)| path.is_file() && is_new(path))
-    {
-        match document(app, &path) {
-            Ok(document) => found.extend(document),
-            Err(why) => unreadable.push(ServerRow {
-                client: app.client().name,
-                file: path,
-                name: None,
-                state: State::NotProtected,
-                why: Some(format!(
-                    "it cannot be read, so correct it and run this again: {why:#}"
-                )),
-                policy: None,
-                other_policies: Vec::new(),
-                lapsed_exceptions: Vec::new(),
-            }),
-        }
-    }
-    Ok((found, unreadable))
+    // A project may have lists and plugins, and no file of servers.
+    files.folders.extend(env::current_dir());
+    Ok(files)
 }
 
-fn document(app: App, path: &Path) -> anyhow::Result<Option<Document>> {
-    let text = read(path)?.unwrap_or_default();
-    if text.trim_start_matches('\u{feff}').trim().is_empty() {
-        return Ok(None);
+/// Also the files and the projects in which these servers have been seen.
+pub(super) fn everywhere(servers: &[ProtectedServer]) -> anyhow::Result<ClientFiles> {
+    let mut files = files(&[])?;
+    files.add_projects(projects_of(servers));
+    for location in servers.iter().flat_map(|server| &server.locations) {
+        files.add(location.client, location.file.clone());
     }
-    Document::parse_if_any(&text, path, Some(app))
+    Ok(files)
+}
+
+pub(super) fn projects_of(servers: &[ProtectedServer]) -> Vec<PathBuf> {
+    let locations = servers.iter().flat_map(|server| &server.locations);
+    let projects = BTreeSet::from_iter(locations.filter_map(|location| location.project.clone()));
+    projects
+        .into_iter()
+        .filter(|folder| folder.is_dir())
+        .collect()
+}
+
+impl ClientFiles {
+    fn add_projects(&mut self, folders: Vec<PathBuf>) {
+        for (app, path) in folders.iter().flat_map(|folder| project_files(folder)) {
+            self.add(app, path);
+        }
+        self.folders.extend(folders);
+    }
+
+    fn add(&mut self, app: App, path: PathBuf) {
+        if path.is_file() && self.seen.insert(real_path(&path)) {
+            match Document::read(&path, app) {
+                Ok(document) => self.documents.extend(document),
+                Err(why) => self.unreadable.push(UnreadableFile { app, path, why }),
+            }
+        }
+    }
 }
 
 /// The files that the clients would have in this folder if it were a project.
@@ -72,15 +97,6 @@ fn project_files(folder: &Path) -> Vec<(App, PathBuf)> {
     let apps = App::value_variants().iter();
     let files = apps.flat_map(|app| files_of(*app, folder).map(|path| (*app, path)));
     files.collect()
-}
-
-pub(super) fn files_of(app: App, project: &Path) -> impl Iterator<Item = PathBuf> {
-    let names = app
-        .client()
-        .project_files
-        .iter()
-        .filter(|name| !name.ends_with('*'));
-    names.map(|name| origin::joined(project, name))
 }
 
 /// The working directory and those above it, up to the top of its repository. Outside one, it is
@@ -115,6 +131,6 @@ pub(super) fn path_endings() -> impl Iterator<Item = String> {
         ]
         .concat()
     });
-    let whole = patterns.filter(|pattern| !pattern.ends_with('*'));
+    let whole = patterns.filter(|pattern| !pattern.contains('*'));
     whole.map(|pattern| pattern.trim_start_matches("~/").to_lowercase())
 }

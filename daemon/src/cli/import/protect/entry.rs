@@ -78,10 +78,6 @@ pub(super) fn protected(
     if entry["command"].is_null() {
         new = remote::as_command(app, entry, &mut words)?;
     } else {
-        ensure!(
-            app::url(entry).is_none(),
-            "it has both a command and a URL: remove one of them"
-        );
         let command = match entry["command"]
             .as_str()
             .filter(|_| LITERAL_CLIENTS.contains(&app))

@@ -10,11 +10,11 @@ use std::{collections::BTreeSet, path::Path};
 const NAMES: [&str; 3] = ["baseline.yaml", "mcp.json", "tollgate/wrap"];
 
 /// In lower case. A file that is a link is also known by the path of its target.
-pub(super) fn parts_of_paths(own: &[ProtectedServer], baseline: &Path) -> Vec<String> {
+pub(super) fn parts_of_paths(servers: &[ProtectedServer], baseline: &Path) -> Vec<String> {
     let fixed = NAMES.into_iter().chain([CONFIG_FOLDER, STATE_FOLDER]);
     let mut parts = BTreeSet::from_iter(fixed.map(String::from).chain(discovery::path_endings()));
     let mut paths = Vec::from_iter(baseline.ancestors().take(2).map(Path::to_owned));
-    for server in ProtectedServer::all().iter().chain(own) {
+    for server in servers {
         // Its policy, its exceptions and its state directory have this name.
         parts.insert(server.label.to_lowercase());
         for location in &server.locations {

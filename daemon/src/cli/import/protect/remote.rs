@@ -8,22 +8,17 @@ use crate::{
             document::members,
         },
         login,
+        remote::CONNECTION_VARIABLES,
     },
-    config::{environment, inline_secrets},
+    client_files::{
+        headers::{self, HeaderSource},
+        obstacles::{SIGN_IN_KEYS, is_set},
+    },
+    config::inline_secrets,
 };
 use anyhow::{Context as _, bail, ensure};
 use serde_json::{Value, json};
 
-/// Keys with which a client signs in, or gets its headers, in a way of its own.
-const OWN_SIGN_IN: [&str; 7] = [
-    "oauth",
-    "auth",
-    "authProviderType",
-    "headersHelper",
-    "oauth_resource",
-    "scopes",
-    "targetAudience",
-];
 /// The clients that fill in the same placeholders in variables as in URLs and headers.
 const FILL_ALIKE: [App; 5] = [
     App::ClaudeCode,
@@ -40,17 +35,11 @@ pub(super) fn doubt(entry: &Value, name: &str) -> Option<String> {
     let mut words = url.split(|c: char| !c.is_ascii_alphanumeric() && c != '_');
     let is_secret = has_placeholder(url) && words.any(proto::mask::names_secret)
         || !inline_secrets::values_in(&[url]).is_empty();
-    let keys = ["headers", "http_headers", "env_http_headers"].into_iter();
-    let headers = keys.flat_map(|key| members(&entry[key]));
+    let headers = headers::of(entry).unwrap_or_default();
     let has_key = headers
-        .into_iter()
-        .any(|(header, _)| proto::mask::names_secret(header))
-        || ["bearer_token", "bearer_token_env_var"]
-            .iter()
-            .any(|key| entry[key].is_string());
-    let signs_in = OWN_SIGN_IN
         .iter()
-        .any(|key| !entry[key].is_null() && entry[key] != false);
+        .any(|header| proto::mask::names_secret(header.name));
+    let signs_in = SIGN_IN_KEYS.iter().any(|key| is_set(&entry[key]));
     if !signs_in && (has_key || is_secret || is_loopback(url)) {
         return None;
     }
@@ -62,7 +51,7 @@ pub(super) fn doubt(entry: &Value, name: &str) -> Option<String> {
     }
     (!login::is_signed_in(url)).then(|| {
         let login = format!("`tollgate login {}`", quoted(url));
-        format!("it may sign in by itself: run {login} and then this again, or {include} if it needs no sign-in")
+        format!("it may sign in by itself: run {login} and then `tollgate protect`, or {include} if it needs no sign-in")
     })
 }
 
@@ -82,11 +71,7 @@ pub(super) fn as_command(
         !url.split('/').nth(2).is_some_and(|host| host.contains('@')),
         "its URL has a user's name: write an `Authorization` header instead"
     );
-    ensure!(
-        entry["headersHelper"].is_null(),
-        "its `headersHelper` works only in its client: write `headers` instead"
-    );
-    let is_kept = |key: &str| !TRANSPORT_KEYS.contains(&key) && !OWN_SIGN_IN.contains(&key);
+    let is_kept = |key: &str| !TRANSPORT_KEYS.contains(&key) && !SIGN_IN_KEYS.contains(&key);
     let kept = members(entry).filter(|(key, _)| is_kept(key));
     let mut new = Value::from_iter(kept.map(|(key, value)| (key.clone(), value.clone())));
     if !entry["type"].is_null() {
@@ -111,51 +96,37 @@ pub(super) fn as_command(
     } else {
         words.extend(["--upstream", url].map(String::from));
     }
-    let bearer = entry["bearer_token"]
-        .as_str()
-        .map(|token| json!(format!("Bearer {token}")));
-    let written = members(&entry["headers"]).chain(members(&entry["http_headers"]));
-    let written = written.map(|(name, value)| (&**name, value));
-    for (number, (name, value)) in
-        (1..).zip(written.chain(bearer.iter().map(|value| ("Authorization", value))))
-    {
-        let variable = format!("TOLLGATE_HEADER_{number}");
-        set(
-            &variable,
-            value
-                .as_str()
-                .with_context(|| format!("its header {name} is not text"))?,
-        )?;
-        words.extend(["--header-env".to_owned(), format!("{name}={variable}")]);
-    }
-    // Codex names variables of its own environment, and passes on only those under `env_vars`.
-    let named = members(&entry["env_http_headers"])
-        .filter_map(|(name, variable)| Some((format!("{name}: "), variable.as_str()?)));
-    let of_bearer = entry["bearer_token_env_var"]
-        .as_str()
-        .map(|variable| ("Authorization: Bearer ".to_owned(), variable));
     let mut passed = Vec::new();
-    for (beginning, variable) in named.chain(of_bearer) {
-        words.extend([
-            "--header".to_owned(),
-            format!("{beginning}${{{variable}:-}}"),
-        ]);
-        passed.push(variable);
+    let mut written = 0;
+    for header in headers::of(entry)? {
+        let name = header.name;
+        written += usize::from(matches!(header.source, HeaderSource::Written(_)));
+        if header.is_of_protocol() {
+            continue;
+        }
+        let (option, value) = match header.source {
+            HeaderSource::Written(text) => {
+                let variable = format!("TOLLGATE_HEADER_{written}");
+                set(&variable, &text)?;
+                ("--header-env", format!("{name}={variable}"))
+            }
+            HeaderSource::Variable(variable) => {
+                passed.push(variable);
+                ("--header", format!("{name}: ${{{variable}:-}}"))
+            }
+            HeaderSource::BearerVariable(variable) => {
+                passed.push(variable);
+                ("--header", format!("{name}: Bearer ${{{variable}:-}}"))
+            }
+        };
+        words.extend([option.to_owned(), value]);
     }
     if let Some(transport) = app.transport(entry) {
         words.extend(["--transport", transport].map(String::from));
     }
-    let proxies = [
-        "HTTPS_PROXY",
-        "https_proxy",
-        "HTTP_PROXY",
-        "http_proxy",
-        "NO_PROXY",
-        "no_proxy",
-    ];
-    if !is_loopback(url) && proxies.iter().any(|name| environment(name).is_some()) {
-        words.extend(["--proxy", "env"].map(String::from));
-        passed.extend(proxies.into_iter().filter(|_| app == App::Codex));
+    // Codex passes on only the variables under `env_vars`.
+    if app == App::Codex {
+        passed.extend(CONNECTION_VARIABLES);
     }
     if !passed.is_empty() {
         new["env_vars"] = json!(passed);

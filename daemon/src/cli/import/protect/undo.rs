@@ -12,9 +12,9 @@ use super::{
 use crate::{
     cli::import::{
         app,
-        changes::{Access, Changes},
+        changes::{Access, Changes, ensure_replaceable},
         command_line::CommandLine,
-        document::{Document, Entry},
+        document::{Document, Entry, members},
         edit, read,
     },
     hash::fingerprint,
@@ -64,60 +64,87 @@ pub(super) fn keep_original(file: &Document, changes: &mut Changes) -> anyhow::R
 }
 
 pub(super) fn plan(args: &ProtectArgs) -> anyhow::Result<Plan> {
-    let (files, unreadable) = discovery::files(&args.files)?;
     let mut plan = Plan {
         effect: "These servers run without Tollgate, and your rules, the trail and copies of these files are kept."
             .to_owned(),
-        // A damaged list must not keep anybody from taking Tollgate out.
-        registry: Registry::load().ok().filter(|own| !own.servers.is_empty()),
         ..Plan::default()
     };
-    for row in unreadable {
-        plan.remarks.push(format!(
-            "warning: {} stays as it is: {}",
-            shown(&row.file),
-            row.why.unwrap_or_default()
-        ));
+    // A damaged list must not keep anybody from taking Tollgate out.
+    match Registry::load() {
+        Ok(registry) => plan.registry = Some(registry).filter(|own| !own.servers.is_empty()),
+        Err(why) => plan.fall_short(args, format!("your other projects are not known: {why:#}")),
     }
-    for file in &files {
-        plan.restore(file)
-            .with_context(|| file.path.display().to_string())?;
+    let files = match &plan.registry {
+        Some(registry) if args.all => discovery::everywhere(&registry.servers)?,
+        _ => discovery::files(&args.files)?,
+    };
+    for file in &files.unreadable {
+        plan.fall_short(
+            args,
+            format!(
+                "{} stays as it is, because it cannot be read: {:#}",
+                shown(&file.path),
+                file.why
+            ),
+        );
+    }
+    for file in files
+        .documents
+        .iter()
+        .filter(|file| file.entries.iter().any(is_protected))
+    {
+        if let Err(why) = plan.restore(args, file) {
+            plan.servers.retain(|row| row.file != file.path);
+            plan.fall_short(
+                args,
+                format!("{} stays protected: {why:#}", shown(&file.path)),
+            );
+            plan.has_failed = true;
+        }
     }
     let servers = plan.registry.iter().flat_map(|own| &own.servers);
     let locations = servers.flat_map(ProtectedServer::present_locations);
     let mut elsewhere = BTreeSet::from_iter(locations.map(|own| own.file.clone()));
-    for file in &files {
+    for file in &files.documents {
         elsewhere.remove(&dunce::canonicalize(&file.path)?);
     }
-    plan.remarks.extend(
-        elsewhere
-            .iter()
-            .map(|path| format!("{} stays protected: name it to undo that too", shown(path))),
-    );
+    plan.remarks.extend(elsewhere.iter().map(|path| {
+        format!(
+            "{} stays protected: name it, or add --all, to undo that too",
+            shown(path)
+        )
+    }));
     Ok(plan)
 }
 
 impl Plan {
+    /// Notes that Tollgate may stay in a file. Somebody who is about to uninstall it must know.
+    fn fall_short(&mut self, args: &ProtectArgs, what: String) {
+        self.remarks.push(format!("warning: {what}"));
+        self.has_failed |= args.all;
+    }
+
     /// An entry that is as `protect` wrote it gets its original text back. One that was edited since,
     /// or protected on another machine, keeps its present command.
-    fn restore(&mut self, file: &Document) -> anyhow::Result<()> {
+    fn restore(&mut self, args: &ProtectArgs, file: &Document) -> anyhow::Result<()> {
+        ensure_replaceable(&file.path)?;
         let original = original(file)?;
         let mut unwrapped = Vec::new();
         for entry in file.entries.iter().filter(|entry| is_protected(entry)) {
             let mut originals = original.iter().flat_map(|original| &original.entries);
             let was = originals.find(|was| was.keys == entry.keys && !was.is_imported());
-            let is_unchanged = was.is_some_and(|was| is_protected_form_of(file, &was.value, entry));
-            if !is_unchanged {
-                let Some(own) =
-                    entry::unwrapped(&entry.value).or_else(|| with_url(file, entry, was))
-                else {
-                    self.remarks.push(format!(
-                        "warning: {} in {} stays protected, because this machine has no copy of its first form: write its URL by hand",
-                        entry.title(),
-                        shown(&file.path)
-                    ));
-                    continue;
-                };
+            let own = entry::unwrapped(&entry.value).or_else(|| with_url(file, entry, was));
+            let Some(own) = own else {
+                self.fall_short(args, format!(
+                    "{} in {} stays protected, because this machine has no copy of its first form: write its URL by hand",
+                    entry.title(),
+                    shown(&file.path)
+                ));
+                continue;
+            };
+            if !was.is_some_and(|was| {
+                was.value == own || is_protected_form_of(file, &was.value, entry)
+            }) {
                 unwrapped.push((entry, own));
             }
             // Its rules must find it again, although its project may have moved.
@@ -127,7 +154,7 @@ impl Plan {
                 registry.enter(&located);
             }
             self.servers
-                .push(ServerRow::new(file, entry.title(), State::Restored));
+                .push(ServerRow::of_entry(file, entry, State::Restored));
         }
         let mut text = if unwrapped.is_empty() {
             file.text.clone()
@@ -148,6 +175,11 @@ impl Plan {
         }
         Ok(())
     }
+}
+
+/// A protected entry without Tollgate, as far as that is known.
+pub(super) fn first_form(file: &Document, now: &Entry) -> Option<Value> {
+    entry::unwrapped(&now.value).or_else(|| with_url(file, now, None))
 }
 
 /// An entry with its URL again. One that was renamed, or whose project has moved, is looked for in
@@ -173,16 +205,41 @@ fn with_url(file: &Document, now: &Entry, was: Option<&Entry>) -> Option<Value> 
             .filter(|first| first.name == name);
         named.find_map(|first| {
             restored(&first).filter(|own| {
-                app::url(own) == app::url(&first.value) && is_protected_form_of(file, own, now)
+                app::url(own) == app::url(&first.value) && has_headers_of(file, own, now)
             })
         })
     })
 }
 
+/// What `was` would become with the program and the identity that `now` has.
+fn protected_like(file: &Document, was: &Value, now: &Entry) -> Option<Value> {
+    let program = app::command(&now.value).0.as_str()?;
+    entry::protected(
+        file.origin.app,
+        was,
+        &entry::identity_in(&now.value)?,
+        program,
+    )
+    .ok()
+}
+
 fn is_protected_form_of(file: &Document, was: &Value, now: &Entry) -> bool {
-    let program = app::command(&now.value).0.as_str().unwrap_or_default();
-    entry::identity_in(&now.value).is_some_and(|identity| {
-        entry::protected(file.origin.app, was, &identity, program)
-            .is_ok_and(|form| form == now.value)
+    protected_like(file, was, now).is_some_and(|form| form == now.value)
+}
+
+/// An entry of an earlier release may also have a proxy, and the headers of the protocol.
+fn has_headers_of(file: &Document, was: &Value, now: &Entry) -> bool {
+    let of_variables = |entry: &Value| {
+        let words = CommandLine::words(entry).unwrap_or_default();
+        Vec::from_iter(
+            words
+                .windows(2)
+                .filter(|pair| pair[0] == "--header")
+                .map(|pair| pair[1].clone()),
+        )
+    };
+    protected_like(file, was, now).is_some_and(|form| {
+        of_variables(&form) == of_variables(&now.value)
+            && members(&form["env"]).all(|(name, value)| now.value["env"][name] == *value)
     })
 }
