@@ -39,10 +39,20 @@ class Client(ABC):
     def results(self, request: Json) -> list[object]:
         """The results of tools in a request to the model."""
 
+    @abstractmethod
+    def at_url(self, url: str, headers: Json) -> Json:
+        """The entry of a server that speaks streamable HTTP."""
+
+    @abstractmethod
+    def tools(self, request: Json) -> list[str]:
+        """The names of the tools in a request to the model, each with that of its server."""
+
 
 def toml(value: object) -> str:
     if isinstance(value, dict):
         return "{ " + ", ".join(f"{key} = {toml(item)}" for key, item in value.items()) + " }"
+    if isinstance(value, list):
+        return "[" + ", ".join(map(toml, value)) + "]"
     return json.dumps(value, ensure_ascii=False)
 
 
@@ -73,6 +83,12 @@ class Codex(Client):
     def results(self, request: Json) -> list[object]:
         return [item["output"] for item in request["input"] if item.get("type") == "function_call_output"]
 
+    def at_url(self, url: str, headers: Json) -> Json:
+        return {"url": url, "http_headers": headers}
+
+    def tools(self, request: Json) -> list[str]:
+        return [f"{space['name']}__{tool['name']}" for space in request["tools"] for tool in space.get("tools", [])]
+
 
 class ClaudeCode(Client):
     name = "Claude Code"
@@ -102,6 +118,12 @@ class ClaudeCode(Client):
         return [block["content"] for message in request["messages"] if isinstance(message["content"], list)
                 for block in message["content"] if block["type"] == "tool_result"]
 
+    def at_url(self, url: str, headers: Json) -> Json:
+        return {"type": "http", "url": url, "headers": headers}
+
+    def tools(self, request: Json) -> list[str]:
+        return [tool["name"] for tool in request["tools"]]
+
 
 class Gemini(Client):
     name = "Gemini CLI"
@@ -119,3 +141,9 @@ class Gemini(Client):
 
     def results(self, request: Json) -> list[object]:
         return [part["functionResponse"]["response"] for turn in request["contents"] for part in turn["parts"] if "functionResponse" in part]
+
+    def at_url(self, url: str, headers: Json) -> Json:
+        return {"httpUrl": url, "headers": headers}
+
+    def tools(self, request: Json) -> list[str]:
+        return [tool["name"] for group in request["tools"] for tool in group.get("functionDeclarations", [])]

@@ -2,9 +2,11 @@
 
 import os
 import pwd
+import shutil
 import stat
 import subprocess
 import sys
+import tempfile
 from pathlib import Path
 
 import world
@@ -18,6 +20,21 @@ def become_nobody(tollgate: Path) -> None:
     os.setgroups([])
     os.setgid(nobody.pw_gid)
     os.setuid(nobody.pw_uid)
+
+
+def lend_to_nobody(*folders: Path) -> None:
+    """Gives that user empty folders below /etc, which exist only in the suite's mount namespace."""
+    with tempfile.TemporaryDirectory() as layer:
+        world.run("mount", "--types", "tmpfs", "--options", "mode=755", "tmpfs", layer)
+        for folder in folders:
+            Path(layer, folder.relative_to("/etc")).mkdir()
+        # In a container this file is a mount of its own, which the overlay would hide.
+        shutil.copy("/etc/hosts", layer)
+        world.run("mount", "--types", "overlay", "--options", f"lowerdir={layer}:/etc", "overlay", "/etc")
+        world.run("umount", "--lazy", layer)
+    for folder in folders:
+        world.run("mount", "--types", "tmpfs", "--options", "mode=755", "tmpfs", folder)
+        shutil.chown(folder, "nobody")
 
 
 def keep_reachable(places: set[Path]) -> None:
