@@ -25,6 +25,7 @@ fn main() {
         fields: Vec::new(),
         patterns: Vec::new(),
         except: Vec::new(),
+        except_fields: Vec::new(),
     };
     let masker = Masker {
         masks: &[mask.into()],

@@ -97,7 +97,7 @@ def labelled_values_are_masked(stage: Stage) -> None:
         for number, sentence in enumerate(sentences):
             text = sentence["full_text"]
             result = client.call(kind, number=number)
-            plain, in_json = (block["text"] for block in result["content"])
+            plain, in_json = (block["text"] for block in result["content"][:2])
             stage.expect([plain] == json.loads(in_json), f"{kind} finds other values inside JSON: {text_of(result)!r}")
             found = list(masked_spans(text, plain))
             labelled = [range(span["start_position"], span["end_position"]) for span in sentence["spans"] if span["entity_type"] == label]

@@ -30,7 +30,9 @@ class Failed(Exception):
 
 
 def text_of(result: Json) -> str:
-    return "\n".join(block.get("text", "") for block in result["content"])
+    """The server's text, without the gateway's note about placeholders."""
+    texts = (block.get("text", "") for block in result["content"])
+    return "\n".join(text for text in texts if not text.startswith("[Tollgate masked "))
 
 
 def structured(value: Json) -> Json:

@@ -20,6 +20,7 @@ static MASKS: LazyLock<[Arc<Mask>; 2]> = LazyLock::new(|| {
         fields: Vec::new(),
         patterns: Vec::new(),
         except: Vec::new(),
+        except_fields: Vec::new(),
     };
     let named = Mask {
         find: Vec::new(),

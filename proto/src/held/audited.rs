@@ -28,6 +28,7 @@ static SECRETS: LazyLock<Arc<Mask>> = LazyLock::new(|| {
         fields: SECRET_FIELDS.split(' ').map(Mask::field).collect(),
         patterns: Vec::new(),
         except: Vec::new(),
+        except_fields: Vec::new(),
     })
 });
 

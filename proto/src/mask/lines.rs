@@ -25,6 +25,19 @@ pub(super) fn name_start(text: &[u8], end: usize) -> usize {
     start + usize::from(follows_escape)
 }
 
+/// The name to which the value at `start` is assigned, or nothing.
+pub(super) fn name_before(text: &[u8], start: usize) -> &[u8] {
+    let end = run_start(text, start, GAP_BYTES_MAX, |byte| {
+        b" \\\"'`*:=".contains(&byte)
+    });
+    let is_assigned = text[end..start].iter().any(|byte| b":=".contains(byte));
+    if is_assigned {
+        &text[name_start(text, end)..end]
+    } else {
+        &[]
+    }
+}
+
 /// Whether only indentation, a line's number, a diff's sign or a list's mark stands before this
 /// position in its line.
 pub(super) fn begins_line(text: &[u8], at: usize) -> bool {

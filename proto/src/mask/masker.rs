@@ -2,10 +2,12 @@
 
 use super::{
     blobs::{self, BASE64},
+    handles::DeclaredHandles,
+    note::structured_content,
     place::Place,
     placeholder,
     rule::{Mask, MaskAction},
-    search::{Search, Unsearchable},
+    search::{Find, Search, Unsearchable},
     secrets::{self, Sighting},
 };
 use crate::limit::HashKey;
@@ -46,6 +48,18 @@ impl FindCounts {
         }
     }
 
+    /// Structured content mostly repeats the text of its result, so a value counts as often as the
+    /// one of the two has it that has it more often.
+    fn add_finds(&mut self, finds: &[Find<'_>], structured: Range<usize>) {
+        let mut seen = BTreeMap::<_, [u64; 2]>::new();
+        for find in finds {
+            let side = usize::from(structured.contains(&find.range.start));
+            let counts = seen.entry((find.label, find.digits)).or_default();
+            counts[side] += 1;
+            self.add(find.label, u64::from(counts[side] > counts[1 - side]));
+        }
+    }
+
     pub fn extend(&mut self, other: &Self) {
         other
             .iter()
@@ -75,12 +89,21 @@ impl std::fmt::Display for FindCounts {
 impl<'a> Masker<'a> {
     /// Masks a whole JSON-RPC message of a server. What the protocol needs stays.
     pub fn message(&self, message: &[u8]) -> Result<Masked<'a>, Unsearchable> {
+        self.message_of(message, None)
+    }
+
+    /// The same for a server whose tools may be known. The handles that they take stay too.
+    pub fn message_of(
+        &self,
+        message: &[u8],
+        tools: Option<&'a dyn DeclaredHandles>,
+    ) -> Result<Masked<'a>, Unsearchable> {
         let mut masked = Masked::default();
         if !self.masks.is_empty() {
             let changed = self.blobs(message, &mut masked)?;
             let message = changed.as_deref().unwrap_or(message);
             masked.bytes = self
-                .apply(message, Place::Message, &mut masked)?
+                .apply(message, Place::Message, tools, &mut masked)?
                 .or(changed);
         }
         Ok(masked)
@@ -90,7 +113,7 @@ impl<'a> Masker<'a> {
     pub fn value(&self, value: &[u8]) -> Result<Masked<'a>, Unsearchable> {
         let mut masked = Masked::default();
         if !self.masks.is_empty() {
-            masked.bytes = self.apply(value, Place::Data, &mut masked)?;
+            masked.bytes = self.apply(value, Place::Data, None, &mut masked)?;
         }
         Ok(masked)
     }
@@ -104,7 +127,7 @@ impl<'a> Masker<'a> {
                 continue;
             };
             let string = serde_json::Value::String(text).to_string();
-            let Some(string) = self.apply(string.as_bytes(), Place::Text, masked)? else {
+            let Some(string) = self.apply(string.as_bytes(), Place::Text, None, masked)? else {
                 continue;
             };
             let text = serde_json::from_slice(&string).map_err(|_| Unsearchable::NoJson)?;
@@ -125,13 +148,24 @@ impl<'a> Masker<'a> {
         &self,
         json: &[u8],
         place: Place,
+        tools: Option<&'a dyn DeclaredHandles>,
         masked: &mut Masked<'a>,
     ) -> Result<Option<Vec<u8>>, Unsearchable> {
         let mut changed = None;
         let mut kept = 0;
         let mut keys = BTreeMap::<_, BTreeMap<&[u8], usize>>::new();
-        for find in Search::new(self.masks, self.credentials, &self.key.0).run(json, place)? {
-            masked.counts.add(find.label, 1);
+        let finds =
+            Search::new(self.masks, self.credentials, &self.key.0, tools).run(json, place)?;
+        if finds.is_empty() {
+            return Ok(None);
+        }
+        let structured = (place == Place::Message)
+            .then(|| structured_content(json))
+            .flatten();
+        masked
+            .counts
+            .add_finds(&finds, structured.unwrap_or_default());
+        for find in finds {
             match find.mask.action {
                 MaskAction::Record => continue,
                 MaskAction::Mask => {}
@@ -177,7 +211,10 @@ fn check_growth(json: &[u8], masked: &[u8]) -> Result<(), Unsearchable> {
 pub fn secrets_in(text: &str) -> Vec<Range<usize>> {
     let mut all = Vec::new();
     secrets::search(text.as_bytes(), &[], |sighting| match sighting {
-        Sighting::Shaped(range) | Sighting::Revealed(range) | Sighting::Needed(range) => {
+        Sighting::Shaped(range)
+        | Sighting::Revealed(range)
+        | Sighting::Named { value: range, .. }
+        | Sighting::Needed(range) => {
             all.push(text.floor_char_boundary(range.start)..text.ceil_char_boundary(range.end));
         }
         Sighting::Given(_) | Sighting::Keyword(_) | Sighting::Heading(_) => {}

@@ -13,6 +13,8 @@
 //! - `schema`: which promises of an `outputSchema` would a masked result break?
 //! - `masker`: what do the rules make of the finds?
 //! - `search`: where in a message are they, through every level of escapes?
+//! - `note`: how does a model learn what a placeholder is?
+//! - `handles`: which tokens does a server expect back?
 //! - `place`: which members belong to the protocol?
 //! - `secrets`, `assignments`, `authorization`, `private_keys`, `passwords`, `formats`, `keywords`, `personal`: where in a text are secrets and personal data?
 //! - `links`: which tokens must pass?
@@ -29,11 +31,13 @@ mod blobs;
 mod colours;
 mod escapes;
 mod formats;
+mod handles;
 mod keywords;
 mod lines;
 mod links;
 mod markup;
 mod masker;
+mod note;
 mod passwords;
 mod pattern;
 mod personal;
@@ -50,7 +54,9 @@ mod tables;
 mod wide;
 
 pub use formats::{TokenFormat, token_formats};
+pub use handles::{DeclaredHandles, note_handles};
 pub use masker::{FindCounts, Masked, Masker, secrets_in};
+pub use note::{PLACEHOLDER_NOTE, with_note};
 pub use pattern::NamedPattern;
 pub use placeholder::{cut_sentence, is_written_back, without_partial_placeholder};
 pub use randomness::looks_generated;

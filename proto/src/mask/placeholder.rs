@@ -38,6 +38,14 @@ pub(super) fn write(label: &str, digits: u16, is_in_uri: bool, out: &mut Vec<u8>
     out.extend_from_slice(placeholder.as_bytes());
 }
 
+/// The position behind the first placeholder in a text.
+pub(super) fn end_of_first(text: &[u8]) -> Option<usize> {
+    memchr::memmem::find_iter(text, OPENING).find_map(|start| {
+        let end = run_end(text, start + OPENING.len(), is_label_byte) + " 0000]".len();
+        has_own_text(text.get(start..end).filter(|own| own.ends_with(b"]"))?).then_some(end)
+    })
+}
+
 /// The last sentence of a result that was cut.
 pub fn cut_sentence(missing_bytes: usize) -> String {
     format!("{CUT_OPENING}{missing_bytes} more bytes are missing. Ask for less.]")

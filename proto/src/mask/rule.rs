@@ -121,6 +121,9 @@ pub struct Mask {
     pub patterns: Vec<NamedPattern>,
     /// In lower case.
     pub except: Vec<Glob>,
+    /// The fields whose values it leaves alone, made by [`Mask::field`].
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub except_fields: Vec<Glob>,
 }
 
 impl Mask {
@@ -129,9 +132,21 @@ impl Mask {
         Glob::new(&String::from_utf8_lossy(&fold(name.as_bytes())))
     }
 
+    /// The same mask, which lets the value of the field with this name pass.
+    pub fn without_field(&self, name: &str) -> Self {
+        let mut mask = self.clone();
+        mask.except_fields.push(Self::field(name));
+        mask
+    }
+
     /// `key` is folded.
     pub(super) fn has_field(&self, key: &str) -> bool {
-        self.fields.iter().any(|field| field.matches(key))
+        self.fields.iter().any(|field| field.matches(key)) && !self.excepts_field(key.as_bytes())
+    }
+
+    pub(super) fn excepts_field(&self, name: &[u8]) -> bool {
+        let matches = |field: &Glob| field.matches(&String::from_utf8_lossy(&fold(name)));
+        !name.is_empty() && self.except_fields.iter().any(matches)
     }
 
     pub(super) fn excepts(&self, value: &[u8]) -> bool {

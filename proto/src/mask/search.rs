@@ -10,12 +10,14 @@
 
 mod fields;
 mod json;
+mod named;
 mod repeated;
 
 use super::{
-    assignments,
     colours::{ESCAPE, Uncoloured},
     escapes::{self, WrittenPositions},
+    handles::DeclaredHandles,
+    lines::name_before,
     markup::{self, Unescaped},
     personal,
     place::Place,
@@ -63,7 +65,11 @@ pub(super) struct Search<'m> {
     masks: &'m [Arc<Mask>],
     credentials: &'m [Box<str>],
     key: &'m [u8; 16],
+    tools: Option<&'m dyn DeclaredHandles>,
     kinds: DataKinds,
+    has_excepted_fields: bool,
+    /// The name of the field whose value is being searched, if any mask excepts fields.
+    field_name: Vec<u8>,
     has_fields: bool,
     /// `fields` reaches lines and tables too. It does not in arguments, where it may deny a call.
     reads_files: bool,
@@ -124,11 +130,15 @@ impl<'m> Search<'m> {
         masks: &'m [Arc<Mask>],
         credentials: &'m [Box<str>],
         key: &'m [u8; 16],
+        tools: Option<&'m dyn DeclaredHandles>,
     ) -> Self {
         Self {
             masks,
             credentials,
             key,
+            tools,
+            has_excepted_fields: masks.iter().any(|mask| !mask.except_fields.is_empty()),
+            field_name: Vec::new(),
             kinds: DataKinds::of(masks.iter().flat_map(|mask| &mask.find)),
             has_fields: masks.iter().any(|mask| !mask.fields.is_empty()),
             reads_files: (masks.iter())
@@ -201,6 +211,7 @@ impl<'m> Search<'m> {
                 Sighting::Shaped(range)
                 | Sighting::Given(range)
                 | Sighting::Revealed(range)
+                | Sighting::Named { value: range, .. }
                 | Sighting::Needed(range) => note(range),
                 Sighting::Keyword(at) | Sighting::Heading(at) => note(at..at),
             });
@@ -353,6 +364,7 @@ impl<'m> Search<'m> {
                     self.note_kind(DataKind::Secrets, text, range);
                 }
                 Sighting::Revealed(range) => self.note_revealed(text, range),
+                Sighting::Named { name, value } => self.note_named(&text[name], text, value),
                 Sighting::Needed(range) => hints.needed.push(range),
                 Sighting::Keyword(_) => hints.has_keyword = true,
                 Sighting::Heading(_) => has_heading = true,
@@ -362,7 +374,7 @@ impl<'m> Search<'m> {
             let is_secret = |heading: &[u8]| SecretName::of(heading).is_some();
             tables::cells_in_lines(text, is_secret, |heading, cell| {
                 let kind = SecretName::of(heading).map(SecretName::needing_generated_value);
-                self.named_secret(kind, text, cell);
+                self.named_secret(heading, kind, text, cell);
             });
         }
         personal::search(text, self.kinds, |kind, range| {
@@ -412,14 +424,6 @@ impl<'m> Search<'m> {
         Ok(())
     }
 
-    /// Notes the secret in the value of a member or a cell, if its name says that it has one.
-    fn named_secret(&mut self, kind: Option<SecretName>, text: &[u8], value: Range<usize>) {
-        let secret = kind.and_then(|kind| assignments::in_value(&text[value.clone()], kind));
-        if let Some(secret) = secret {
-            self.note_revealed(text, value.start + secret.start..value.start + secret.end);
-        }
-    }
-
     fn note_revealed(&mut self, text: &[u8], range: Range<usize>) {
         if let Some(find) = self.note_kind(DataKind::Secrets, text, range) {
             let find = find.clone();
@@ -442,8 +446,15 @@ impl<'m> Search<'m> {
             .count();
         let behind = (range.end..).take(3).take_while(is_inside).count();
         let range = range.start - before..range.end + behind;
+        let names = self.has_excepted_fields.then(|| {
+            [
+                self.field_name.clone(),
+                name_before(text, range.start).to_vec(),
+            ]
+        });
         self.note(kind.label(), &text[range.clone()], range, |mask| {
             mask.find.contains(&kind)
+                && !names.iter().flatten().any(|name| mask.excepts_field(name))
         })
     }
 

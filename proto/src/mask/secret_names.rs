@@ -109,7 +109,7 @@ impl SecretName {
         (may_be_followed && !describes).then_some(Self::Doubtful)
     }
 
-    fn of_word(word: &str) -> Option<Self> {
+    pub(super) fn of_word(word: &str) -> Option<Self> {
         let ends_with = |endings: &[&str]| endings.iter().any(|ending| word.ends_with(ending));
         let is_qualified_key = || (word.strip_suffix("key")).is_some_and(|w| lists(SECRET_KEYS, w));
         if ends_with(&["password", "passwd", "passphrase", "pass", "pwd"]) || word == "pw" {
@@ -227,7 +227,7 @@ pub(super) fn is_in_capitals(name: &[u8]) -> bool {
     !name.iter().any(u8::is_ascii_lowercase)
 }
 
-fn lists(list: &str, word: &str) -> bool {
+pub(super) fn lists(list: &str, word: &str) -> bool {
     !word.is_empty()
         && list
             .as_bytes()
@@ -237,10 +237,10 @@ fn lists(list: &str, word: &str) -> bool {
 
 /// The words of a name in lower case, with a space behind each. Digits at a word's end are left
 /// out.
-struct Words(SmallVec<[u8; 128]>);
+pub(super) struct Words(SmallVec<[u8; 128]>);
 
 impl Words {
-    fn of(name: &[u8]) -> Self {
+    pub(super) fn of(name: &[u8]) -> Self {
         let name = &name[name.len().saturating_sub(NAME_BYTES_MAX)..];
         let mut words = SmallVec::new();
         for (at, byte) in name.iter().enumerate() {
@@ -259,7 +259,7 @@ impl Words {
         Self(words)
     }
 
-    fn iter(&self) -> impl Iterator<Item = &str> {
+    pub(super) fn iter(&self) -> impl Iterator<Item = &str> {
         str::from_utf8(&self.0)
             .unwrap_or_default()
             .split_ascii_whitespace()

@@ -31,6 +31,11 @@ pub(super) enum Sighting {
     Given(Range<usize>),
     /// A secret that only its surroundings reveal, so the same value may pass unseen elsewhere.
     Revealed(Range<usize>),
+    /// The same where nothing but the name before it reveals it.
+    Named {
+        name: Range<usize>,
+        value: Range<usize>,
+    },
     /// A token that a signed link or the next page of a list needs.
     Needed(Range<usize>),
     /// A keyword whose value may be hidden by escapes, or stand in the next string of JSON.
@@ -141,7 +146,7 @@ impl KeywordSearch<'_> {
             Keyword::ShortOption => assignments::of_short_option(text, hit.clone()),
         };
         (self.found)(Sighting::Keyword(hit.start));
-        self.reveal(value);
+        self.reveal(value, Sighting::Revealed);
     }
 
     fn token(&mut self, keyword: Range<usize>, format: usize) {
@@ -182,12 +187,13 @@ impl KeywordSearch<'_> {
         let name = name_start(text, end)..end;
         if let Some(value) = password(text, end) {
             (self.found)(Sighting::Keyword(keyword.start));
-            return self.reveal(Some(value));
+            return self.reveal(Some(value), Sighting::Revealed);
         }
         if assignments::is_member_without_secret(text, &name) {
             return;
         }
-        let Some(kind) = SecretName::of(&text[with_word_before(text, &name)]) else {
+        let words = with_word_before(text, &name);
+        let Some(kind) = SecretName::of(&text[words.clone()]) else {
             return;
         };
         if assignments::may_have_value(text, &name, kind) {
@@ -196,10 +202,15 @@ impl KeywordSearch<'_> {
                 (self.found)(Sighting::Heading(keyword.start));
             }
         }
-        self.reveal(assignments::value_of(text, &name, kind));
+        let value = assignments::value_of(text, &name, kind);
+        self.reveal(value, |value| Sighting::Named { name: words, value });
     }
 
-    fn reveal(&mut self, value: Option<Range<usize>>) {
+    fn reveal(
+        &mut self,
+        value: Option<Range<usize>>,
+        sighting: impl FnOnce(Range<usize>) -> Sighting,
+    ) {
         let Some(value) = value else {
             return;
         };
@@ -207,7 +218,7 @@ impl KeywordSearch<'_> {
         if self.links.needs(self.text, value.start) {
             (self.found)(Sighting::Needed(value));
         } else if !is_template(&self.text[value.clone()]) {
-            (self.found)(Sighting::Revealed(value));
+            (self.found)(sighting(value));
         }
     }
 }
@@ -287,8 +298,10 @@ mod tests {
     fn secrets(text: &str) -> Vec<&str> {
         let mut all = Vec::new();
         search(text.as_bytes(), &["hunter2".into()], |sighting| {
-            if let Sighting::Shaped(range) | Sighting::Given(range) | Sighting::Revealed(range) =
-                sighting
+            if let Sighting::Shaped(range)
+            | Sighting::Given(range)
+            | Sighting::Revealed(range)
+            | Sighting::Named { value: range, .. } = sighting
             {
                 all.push(&text[range]);
             }

@@ -1,7 +1,7 @@
 //! What a policy and a server's configuration ask of the messages in one reply, and what became of them.
 
 use crate::{
-    mask::{FindCounts, Mask, MaskSide},
+    mask::{DeclaredHandles, FindCounts, Mask, MaskSide},
     mcp::{DefinitionKind, overrides::ToolOverrides},
     policy::{
         Policy, Rating,
@@ -64,6 +64,8 @@ pub struct ReplyRules {
     pub(super) edits_definitions: bool,
     /// What the gateway gave the server.
     pub credentials: Arc<[Box<str>]>,
+    /// The tools that it has listed, whose handles no mask takes for secrets.
+    pub tools: Option<Arc<dyn DeclaredHandles + Send + Sync>>,
     pub overrides: Option<Arc<ToolOverrides>>,
     pub pins: Option<Arc<dyn AcceptedDefinitions + Send + Sync>>,
     /// The daemon needs [`Findings::definitions`].
@@ -94,6 +96,7 @@ impl ReplyRules {
                 .is_some_and(|policy| policy.uses.has_sections && !policy.is_shadow()),
             edits_definitions: policy.is_some_and(Policy::edits_definitions),
             credentials: Arc::default(),
+            tools: None,
             overrides: None,
             pins: None,
             notes_definitions: false,

@@ -6,7 +6,7 @@ use super::{
     size,
 };
 use crate::{
-    mask::Unsearchable,
+    mask::{DeclaredHandles, Unsearchable, with_note},
     mcp::{self, Era},
     policy::{Policy, RPC_DENIED, TargetKind},
     scan::{Object, loose, repair},
@@ -79,9 +79,13 @@ fn masked_and_cut(
         .filter(|_| is_own)
         .unwrap_or(&rules.all_masks);
     let is_tool = matches!(rules.response, ResponseKind::Of(TargetKind::Tool, _));
+    let tools = rules
+        .tools
+        .as_deref()
+        .map(|tools| tools as &dyn DeclaredHandles);
     let masked = policy
         .masker(masks, &rules.credentials)
-        .message(message)
+        .message_of(message, tools)
         .map_err(unreadable)?;
     if !masked.counts.is_empty() {
         let findings = reading.findings();
@@ -106,21 +110,32 @@ fn masked_and_cut(
         return Ok(Some(withheld(response.id, is_tool, awaited.era, &why)));
     }
     let message = masked.bytes.as_deref().unwrap_or(message);
+    let noted = masked.bytes.as_deref().map(with_note);
+    let note_bytes = noted
+        .as_ref()
+        .map_or(0, |noted| noted.len() - message.len());
     let exceeded = rules
         .result_max
         .as_ref()
-        .filter(|max| message.len() > max.bytes);
+        .filter(|max| message.len() + note_bytes > max.bytes);
     if let Some(max) = exceeded {
+        // The note of a resource repeats its URI, which may leave no room for anything else.
+        let note_bytes = Some(note_bytes).filter(|bytes| (1..=max.bytes / 2).contains(bytes));
+        let room = max.bytes - note_bytes.unwrap_or(0);
         // A text with half of an emoji could not be decoded, and none of it would be kept.
         let repaired = repair::text(message);
         if let Some(response) = Object::read(repaired.as_deref().unwrap_or(message))
-            && let Some(cut) = size::cut(&response, max.bytes, &rules.response, awaited.era)
+            && let Some(cut) = size::cut(&response, room, &rules.response, awaited.era)
         {
             reading.findings().cut = Some((max.rule.clone(), cut.missing_bytes));
-            return Ok(Some(cut.response));
+            let noted = note_bytes.map(|_| with_note(&cut.response));
+            return Ok(noted.or(Some(cut.response)));
+        }
+        if note_bytes.is_none() {
+            return Ok(masked.bytes);
         }
     }
-    Ok(masked.bytes)
+    Ok(noted)
 }
 
 /// The response in the place of one that the client must not have. `why` ends a sentence.

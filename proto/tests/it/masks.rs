@@ -4,6 +4,8 @@
 
 mod blobs;
 mod draft;
+mod handles;
+mod notes;
 mod values;
 
 use crate::{chance::Chance, policy::calls::compile};
@@ -71,7 +73,7 @@ fn planted_values_become_placeholders_and_every_other_byte_stays() {
             transport,
             &mut chance,
         );
-        if let Err(difference) = reply.judge(&received) {
+        if let Err(difference) = reply.judge(&notes::without_note(&received)) {
             differences.push(format!(
                 "seed={seed}, {transport:?}: {difference}\n  sent: {sent}"
             ));
@@ -532,6 +534,7 @@ fn pass(policy: &Policy, message: &[u8], transport: Transport, chance: &mut Chan
         rules: Some(&rules),
         status: 200,
         has_tags: false,
+        tag: None,
         notes_sequel: true,
         notes_tools: false,
         takes_question: false,

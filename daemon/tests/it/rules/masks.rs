@@ -124,6 +124,35 @@ fn the_trail_and_the_metrics_count_finds_and_have_no_value() {
 }
 
 #[test]
+fn a_declared_handle_passes_and_a_repeated_secret_counts_once() {
+    const HANDLE: &str = "bascnT3k9Wd6PqY2hN8xLv5Mf1g";
+    let server = played(true, |asked| {
+        if asked.method == "tools/list" {
+            let schema = json!({ "type": "object", "properties": { "app_token": {} } });
+            return asked.result(json!({ "tools": [{ "name": "rows", "inputSchema": schema }] }));
+        }
+        let data = json!({ "app_token": HANDLE, "other_token": "q8Zr3LkT0vXw7NbY2mHc" });
+        let content = json!([{ "type": "text", "text": data.to_string() }]);
+        asked.result(json!({ "content": content, "structuredContent": data }));
+    });
+    let grant = new_token();
+    let gate = Gate::start(&config(&server.entry(), secrets_everywhere(), &[&grant]));
+    let client = gate.client("s", &grant);
+    client.modern("tools/list", json!({}));
+    let reply = client.call("rows", json!({})).message();
+    assert!(
+        text(&reply).contains(HANDLE) && !reply.to_string().contains("q8Zr"),
+        "{reply}"
+    );
+    assert_eq!(
+        reply["result"]["content"][1]["text"],
+        proto::mask::PLACEHOLDER_NOTE
+    );
+    let line = gate.audit(1, |line| line["tool"] == "rows").remove(0);
+    assert_eq!(line["found_in_result"], json!({ "secret": 1 }), "{line}");
+}
+
+#[test]
 fn a_secret_as_the_name_of_an_argument_stays_out_of_the_trail() {
     let (server, grant) = (upstream(), new_token());
     let keys = json!({ "all_tools": { "mask": [{ "in": "args", "find": ["secrets"] }] } });

@@ -107,7 +107,9 @@ impl Search<'_> {
                         }
                     } else if place != Place::Kept {
                         let before = self.finds.len();
-                        self.string_value(json, content, &names, sightings, level)?;
+                        self.in_field(names.of_value().unwrap_or_default(), |search| {
+                            search.string_value(json, content, &names, sightings, level)
+                        })?;
                         for find in &mut self.finds[before..] {
                             find.is_in_uri = place == Place::Uri;
                         }
@@ -173,7 +175,7 @@ impl Search<'_> {
                 if let [b'"', written @ .., b'"'] = &json[cell.clone()] {
                     let first = self.finds.len();
                     let value = decoded(written);
-                    self.named_secret(SecretName::of(heading), &value, 0..value.len());
+                    self.named_secret(heading, SecretName::of(heading), &value, 0..value.len());
                     self.lead_back(first, written, cell.start + 1);
                 }
             });
@@ -248,7 +250,9 @@ impl Search<'_> {
         let credential = is_header.then(|| header_credential(&value, 0)).flatten();
         match (credential, &name) {
             (Some(range), _) => self.note_revealed(&value, range),
-            (None, Some(name)) => self.named_secret(SecretName::of(name), &value, 0..value.len()),
+            (None, Some(name)) => {
+                self.named_secret(name, SecretName::of(name), &value, 0..value.len())
+            }
             (None, None) => {}
         }
         self.lead_back(first, written, content.start);

@@ -279,6 +279,7 @@ fn mask(
         fields: fields.clone(),
         patterns: patterns.clone(),
         except: except.clone(),
+        except_fields: Vec::new(),
     };
     chosen.map(of_side).map(Arc::new).collect()
 }

@@ -52,7 +52,8 @@ fn a_text_file_in_a_blob_is_masked_like_its_text_and_is_not_written_back() {
 
         assert_ne!(text_of(&as_text), file, "seed={seed}");
         let expected = media_result(&BASE64_STANDARD.encode(saved(text_of(&as_text))));
-        assert_eq!(received, parsed(&expected), "seed={seed}");
+        let received = super::notes::without_note(&received.to_string());
+        assert_eq!(parsed(&received), parsed(&expected), "seed={seed}");
         assert!(is_written_back(expected.as_bytes()), "seed={seed}");
         assert!(!is_written_back(sent.as_bytes()), "seed={seed}");
     }

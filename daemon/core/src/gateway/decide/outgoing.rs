@@ -344,6 +344,7 @@ pub fn notes_tools(
         policy.reads_arguments()
             || policy.has_posture()
             || policy.names_tools()
+            || !policy.uses.result_masks.is_empty()
             || !policy.uses.deciders.is_empty()
     }) || caller.is_member
         || binding.server.rules.pin == PinMode::Enforce

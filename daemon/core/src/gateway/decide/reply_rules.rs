@@ -38,6 +38,11 @@ pub fn apply(
     }
     let mut rules = ReplyRules::new(response, policy);
     rules.credentials = server.rules.credentials.clone();
+    if policy.is_some_and(|policy| !policy.uses.result_masks.is_empty()) {
+        let reader = decision.caller.list_reader();
+        let tools = decision.shared().catalog.tools_for(&server.name, reader);
+        rules.tools = tools.map(|tools| tools as _);
+    }
     if !is_call {
         rules.overrides.clone_from(&server.rules.overrides);
         rules.notes_definitions = is_watched;

@@ -8,6 +8,7 @@ use super::{
 use crate::state::pins::digest_of;
 use foldhash::fast::RandomState;
 use proto::{
+    mask::note_handles,
     mcp::{
         DefinitionKind,
         params::{self, ParamHeader},
@@ -17,7 +18,7 @@ use proto::{
     scan::{KnownList, Value},
 };
 use std::{
-    collections::{HashMap, hash_map::Entry},
+    collections::{BTreeSet, HashMap, hash_map::Entry},
     hash::{Hash, Hasher},
     sync::{Arc, OnceLock},
 };
@@ -36,6 +37,7 @@ pub(super) struct Page {
     pub schemas: usize,
     /// Definitions beyond [`SCHEMAS_MAX`] were left out.
     pub is_cut: bool,
+    handles: OnceLock<BTreeSet<String>>,
     digest: u64,
     bytes: usize,
 }
@@ -90,6 +92,17 @@ impl Page {
         }
         page.schemas = SCHEMAS_MAX - schemas_left;
         page
+    }
+
+    /// The handles that its tools take as arguments.
+    pub fn handles(&self) -> &BTreeSet<String> {
+        self.handles.get_or_init(|| {
+            let mut handles = BTreeSet::new();
+            for definition in self.by_name.values() {
+                note_handles(Value::new(definition.schema()), &mut handles);
+            }
+            handles
+        })
     }
 
     /// Whether this page has a definition for each name of the other.

@@ -8,6 +8,7 @@ use super::{
 };
 use crate::servers::upstream::pages::PAGES_MAX;
 use proto::{
+    mask::DeclaredHandles,
     mcp::params::ParamHeader,
     policy::{ArgumentTypes, ToolRisk},
 };
@@ -63,25 +64,37 @@ impl Snapshot {
     /// last change and less than `life` ago.
     #[inline]
     pub fn current(&self, name: &str, life: Duration, now_ns: u64) -> Option<&Definition> {
+        self.current_since(name, Stamp::default(), life, now_ns)
+    }
+
+    /// The current definition, unless its list was requested before `since`.
+    #[inline]
+    pub fn current_since(
+        &self,
+        name: &str,
+        since: Stamp,
+        life: Duration,
+        now_ns: u64,
+    ) -> Option<&Definition> {
         let of_others = self.any.as_ref().filter(|_| self.key.is_stateless());
         self.own.iter().chain(of_others).find_map(|tools| {
             let (definition, dated) = tools.find(name)?;
             let age = Duration::from_nanos(now_ns.saturating_sub(dated.arrived_ns));
-            let is_current = tools.is_latest(dated, self.changed) && age < life;
+            let is_current = tools.is_latest(dated, self.changed.max(since)) && age < life;
             (is_current && dated.route == self.key.route).then_some(definition)
         })
     }
 
     /// Whether a current list is known to lack this name. Only a list of one page can show that,
     /// because a client need not read all pages.
-    pub fn lacks(&self, name: &str, life: Duration, now_ns: u64) -> bool {
+    pub fn lacks(&self, name: &str, since: Stamp, life: Duration, now_ns: u64) -> bool {
         let Some((tools, dated)) =
             (self.own.as_ref()).and_then(|own| Some((own, own.pages.first()?)))
         else {
             return false;
         };
         let age = Duration::from_nanos(now_ns.saturating_sub(dated.arrived_ns));
-        let is_current = tools.is_latest(dated, self.changed) && age < life;
+        let is_current = tools.is_latest(dated, self.changed.max(since)) && age < life;
         is_current
             && dated.is_only_page
             && !dated.page.is_cut
@@ -187,6 +200,14 @@ impl Tools {
     /// The `Mcp-Param-*` headers that a tool declares. `None`: no list has shown this tool.
     pub fn param_headers(&self, tool: &str) -> Option<&[ParamHeader]> {
         self.get(tool).map(Definition::param_headers)
+    }
+}
+
+impl DeclaredHandles for Tools {
+    fn declares(&self, handle: &str) -> bool {
+        self.pages
+            .iter()
+            .any(|dated| dated.page.handles().contains(handle))
     }
 }
 
