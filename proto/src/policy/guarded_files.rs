@@ -1,17 +1,30 @@
 //! Finds the files that protect a user among a call's arguments. An agent that could change them
 //! could take its own restrictions away.
 
-use super::directory::is_on_windows;
-use crate::scan::{Value, value::Type};
+use super::{
+    directory::is_on_windows,
+    risk::{Rating, Risk},
+};
+use crate::{
+    names::fold,
+    scan::{Value, value::Type},
+};
 
 /// A longer text, or one of several lines, is the content of a file and not its name.
 const PATH_BYTES_MAX: usize = 4 << 10;
 /// This name stands for `~` or a variable in a Windows path, which may be any folder.
 const ANY_FOLDER: &str = "%";
 const IN_ANY_FOLDER: &str = "%/";
+/// Arguments whose text is stored or shown, so that a file's name in it is only a mention.
+const PROSE: &str =
+    "message commitmessage title body description comment summary content oldtext newtext";
+/// How the names end of the arguments that say what is read. Any other may name an output.
+const INPUTS: &str = "path paths file files name uri url source pattern patterns glob query";
+/// These have keys and sign-ins, so they are guarded against reading too.
+const OWN_FOLDERS: [&str; 2] = ["/tollgate", "tollgate/wrap"];
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Named {
+enum Named {
     #[default]
     Nothing,
     /// Any other folder that has such a file, such as the project. Many harmless calls name one.
@@ -40,16 +53,72 @@ pub(super) fn parts_of(files: &[String]) -> Vec<String> {
     parts
 }
 
-/// `parts` come from [`parts_of`].
-pub(super) fn named(parts: &[String], arguments: Value<'_>) -> Named {
+/// Whether a call may change a guarded file, or read one of Tollgate's own. `parts` come from
+/// [`parts_of`].
+pub(super) fn are_at_risk(
+    parts: &[String],
+    tool: Option<&str>,
+    arguments: Value<'_>,
+    guess: impl FnOnce() -> Rating,
+) -> bool {
+    let anywhere = named(parts, arguments);
+    if anywhere == Named::Nothing {
+        return false;
+    }
+    let guess = guess();
+    // Staging a file leaves it as it is.
+    if guess.only_reads || tool == Some("git_add") {
+        let is_own = |part: &&String| OWN_FOLDERS.iter().any(|folder| part.ends_with(folder));
+        let own = Vec::from_iter(parts.iter().filter(is_own).cloned());
+        let is_harmless = |key: &str, value: Value<'_>| is_input(key) || is_prose(key, value);
+        return named(&own, arguments) == Named::File
+            || named_outside(parts, arguments, is_harmless) == Named::File;
+    }
+    // A tool that runs code may take it under any name.
+    let found = if guess.risk == Risk::Critical {
+        anywhere
+    } else {
+        named_outside(parts, arguments, is_prose)
+    };
+    match found {
+        Named::Nothing => false,
+        Named::Ancestor => tool.is_none_or(relocates),
+        Named::Folder | Named::File => true,
+    }
+}
+
+fn is_input(key: &str) -> bool {
+    let key = fold(key.as_bytes());
+    INPUTS.split(' ').any(|end| key.ends_with(end.as_bytes()))
+}
+
+/// A single word may be a path under any name, and so may a part of JSON.
+fn is_prose(key: &str, value: Value<'_>) -> bool {
+    let key = fold(key.as_bytes());
+    PROSE.split(' ').any(|name| *name.as_bytes() == *key)
+        && value
+            .as_str()
+            .is_some_and(|text| text.contains(char::is_whitespace) && !text.contains('{'))
+}
+
+fn named(parts: &[String], arguments: Value<'_>) -> Named {
+    named_outside(parts, arguments, |_, _| false)
+}
+
+fn named_outside(
+    parts: &[String],
+    arguments: Value<'_>,
+    skips: fn(&str, Value<'_>) -> bool,
+) -> Named {
     let found = match arguments.kind() {
         Type::Object => arguments
             .members()
-            .map(|(key, member)| named_by(parts, &key).max(named(parts, member)))
+            .filter(|(key, member)| !skips(key, *member))
+            .map(|(key, member)| named_by(parts, &key).max(named_outside(parts, member, skips)))
             .max(),
         Type::Array => arguments
             .elements()
-            .map(|element| named(parts, element))
+            .map(|element| named_outside(parts, element, skips))
             .max(),
         Type::String => arguments.as_str().map(|text| named_by(parts, &text)),
         Type::Null | Type::Bool | Type::Number => None,
@@ -183,7 +252,7 @@ fn is_common_name(path: &str) -> bool {
 }
 
 /// Whether a tool's name says that it can give a folder another path.
-pub(super) fn relocates(tool: &str) -> bool {
+fn relocates(tool: &str) -> bool {
     let name = tool.to_lowercase();
     ["move", "rename", "link"]
         .iter()
@@ -236,6 +305,45 @@ mod tests {
                 expected,
                 "{arguments}"
             );
+        }
+    }
+
+    #[test]
+    fn a_clients_file_may_be_read_staged_and_mentioned() {
+        let parts = [".local/state/tollgate", ".mcp.json"].map(String::from);
+        for (tool, risk, arguments, expected) in [
+            ("read", Risk::Low, r#"{"path":".mcp.json"}"#, false),
+            ("read", Risk::Low, r#"{"summary":".mcp.json"}"#, true),
+            ("git_add", Risk::Medium, r#"{"files":[".mcp.json"]}"#, false),
+            (
+                "commit",
+                Risk::Medium,
+                r#"{"message":"Add .mcp.json"}"#,
+                false,
+            ),
+            (
+                "write",
+                Risk::Medium,
+                r#"{"path":".mcp.json","content":"a"}"#,
+                true,
+            ),
+            (
+                "post",
+                Risk::Medium,
+                r#"{"body":{"path":".mcp.json"}}"#,
+                true,
+            ),
+            ("run", Risk::Critical, r#"{"content":"rm .mcp.json"}"#, true),
+            (
+                "read",
+                Risk::Low,
+                r#"{"path":"~/.local/state/tollgate/a"}"#,
+                true,
+            ),
+        ] {
+            let json = Value::new(arguments.as_bytes());
+            let found = are_at_risk(&parts, Some(tool), json, || Rating::declared(risk));
+            assert_eq!(found, expected, "{tool} {arguments}");
         }
     }
 
