@@ -10,6 +10,7 @@ use super::{
 };
 use proto::{
     admin::approvals::{Approval, Approvals},
+    held::headline,
     printable,
 };
 use std::{collections::HashSet, process::ExitCode, time::Duration};
@@ -24,6 +25,8 @@ Examples:
   tollgate approvals watch
   tollgate approvals approve apr_7k2m4q --state DIR     for a tollgate wrap with that --state";
 
+/// What a terminal of 80 columns leaves behind the name of a detail.
+const DETAIL_COLUMNS: usize = 69;
 const WATCH_PAUSE: Duration = Duration::from_millis(500);
 
 /// Arguments of `tollgate approvals`.
@@ -169,7 +172,9 @@ fn details(approval: &Approval) -> String {
         .into_iter()
         .flatten();
     let who = names.fold(approval.grant.clone(), |who, name| format!("{who}, {name}"));
+    let sent = approval.arguments.as_deref().unwrap_or_default();
     let mut lines = vec![
+        ("call", headline(&approval.tool, sent, DETAIL_COLUMNS)),
         ("approval", format!("{}: {}", approval.id, state(approval))),
         ("why", approval.message.clone()),
         ("who", who),

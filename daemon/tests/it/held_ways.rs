@@ -151,7 +151,7 @@ fn wrap_goes_on_while_a_call_is_held_and_tells_only_its_user_how_to_approve() {
         );
         let question = wrap.receive();
         wrap.send(
-            json!({ "jsonrpc": "2.0", "id": question["id"], "result": { "action": "accept" } }),
+            json!({ "jsonrpc": "2.0", "id": question["id"], "result": { "action": "accept", "content": { "approve": true } } }),
         );
     }
     let approver = Approver::Directory(dir.path().join("state"));

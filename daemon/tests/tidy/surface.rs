@@ -245,6 +245,8 @@ fn audit_lines() -> Vec<u8> {
         deciders: vec!["d".into()],
         arguments: Some("{}".into()),
         reason: Some("r".into()),
+        message: Some("m".into()),
+        consent: Some("approved"),
         client: Some("c".into()),
         project: Some("p".into()),
     };

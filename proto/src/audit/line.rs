@@ -113,6 +113,8 @@ impl RuleNotes {
         field!(out, "prompt", if self.prompt.as_deref().map(text));
         field!(out, "arguments", if self.arguments.as_deref().map(Cow::Borrowed));
         field!(out, "reason", if self.reason.as_deref().map(text));
+        field!(out, "message", if self.message.as_deref().map(text));
+        field!(out, "consent", if self.consent.map(text));
         field!(out, "client", if self.client.as_deref().map(text));
         field!(out, "project", if self.project.as_deref().map(text));
         for (key, counts) in [

@@ -110,6 +110,10 @@ pub struct RuleNotes {
     pub arguments: Option<String>,
     /// Why a posture has denied or held it.
     pub reason: Option<String>,
+    /// What the policy says about the rule that has denied it.
+    pub message: Option<String>,
+    /// How its wait for a person has ended: `approved`, `refused`, `open`, `expired` or `used`.
+    pub consent: Option<&'static str>,
     /// The client that a grant names or that has started a protected server, and the latter's project.
     pub client: Option<String>,
     pub project: Option<String>,

@@ -1,9 +1,10 @@
 //! One question about a held call.
 
 use super::arguments::{readable, spelled_out};
-use super::notice::Notice;
+use super::{labelled::without_secrets, notice::Notice, summary::Summary};
 use crate::approval::Terms;
 use crate::approval::{Fingerprint, Question, TEXT_BYTES_MAX};
+use crate::printable;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use std::sync::Arc;
@@ -12,6 +13,9 @@ use std::sync::Arc;
 pub(super) const CONSENT: &str = "approve";
 /// The field that also settles the doubt about the tool.
 pub(super) const REMEMBER: &str = "remember";
+
+/// What Claude Code shows of a line in a terminal of 80 columns.
+const LINE_COLUMNS: usize = 74;
 
 /// A definition of whose risk the guess is not sure.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -38,17 +42,10 @@ pub struct Inquiry {
 }
 
 impl Inquiry {
-    /// The method and parameters that ask the client's user. To accept the form is the yes. It has a
-    /// field because Codex accepts a form without one by itself when it has full access.
+    /// The method and parameters that ask the client's user. The field starts as false, because some
+    /// clients submit a form's defaults by themselves, and Codex would otherwise preselect true.
     pub fn elicitation(&self) -> Vec<u8> {
-        let Question {
-            message,
-            tool,
-            arguments,
-            ..
-        } = &*self.question;
-        let arguments = readable(self.whole_arguments.as_deref().unwrap_or(arguments));
-        let consent = json!({ "type": "boolean", "title": "Let this call run", "default": true });
+        let consent = json!({ "type": "boolean", "title": "Let this call run", "default": false });
         let mut fields = json!({ CONSENT: consent });
         if let Some(doubt) = &self.doubt {
             let title = format!("Remember that {} is harmless", spelled_out(&doubt.name));
@@ -57,11 +54,33 @@ impl Inquiry {
         let request = json!({
             "method": "elicitation/create",
             "params": {
-                "message": format!("{message}\n\nTool: {tool}\nArguments: {arguments}"),
-                "requestedSchema": { "type": "object", "properties": fields },
+                "message": self.text(),
+                "requestedSchema": { "type": "object", "properties": fields, "required": [CONSENT] },
             },
         });
         request.to_string().into()
+    }
+
+    /// The call comes first, because Claude Code shows only three lines of a longer text.
+    fn text(&self) -> String {
+        let Question {
+            message,
+            tool,
+            arguments,
+            ..
+        } = &*self.question;
+        let arguments = self.whole_arguments.as_deref().unwrap_or(arguments);
+        let Summary { line, is_complete } = Summary::of_call(tool, arguments, LINE_COLUMNS);
+        // The form itself says that a person is needed, and the reason needs the room.
+        let why = message.replacen("This call needs a person's approval", "Tollgate asks", 1);
+        if is_complete {
+            return format!("{line}\n{why}");
+        }
+        let arguments = readable(without_secrets(arguments).as_deref().unwrap_or(arguments));
+        format!(
+            "{line}\n{why}\nAll arguments of {}: {arguments}",
+            printable::line(tool)
+        )
     }
 
     /// The question with its advice, if that fits whole.

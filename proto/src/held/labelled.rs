@@ -1,12 +1,14 @@
 //! Hides the values in a call's arguments that a label beside them calls a secret. A password that
 //! a person has chosen looks like any other word, so only its label reveals it.
 
-use crate::mask::names_secret;
+use crate::mask::{names_secret, secrets_in};
 use regex_automata::meta::Regex;
 use serde_json::Value;
 use std::sync::LazyLock;
 
 const HIDDEN: &str = "(hidden)";
+/// Larger arguments are not searched whole, since the thread serves no other call meanwhile.
+pub(super) const SEARCHED_BYTES_MAX: usize = 64 << 10;
 /// A longer text is no label.
 const LABEL_BYTES_MAX: usize = 80;
 /// The members that say what a form's field or a setting is, and those that have its content.
@@ -52,6 +54,46 @@ pub(super) fn without_labelled_secrets(json: String) -> String {
     }
 }
 
+/// Also hides the secrets that masks would find. `None`: the text is no JSON, or is too large.
+pub(super) fn without_secrets(json: &str) -> Option<String> {
+    if json.len() > SEARCHED_BYTES_MAX {
+        return None;
+    }
+    let original = serde_json::from_str::<Value>(json).ok()?;
+    let mut value = original.clone();
+    hide_within(&mut value);
+    hide_in_texts(&mut value);
+    Some(if value == original {
+        json.to_owned()
+    } else {
+        value.to_string()
+    })
+}
+
+fn hide_in_texts(value: &mut Value) {
+    match value {
+        Value::String(text) => *text = text_without_secrets(text),
+        Value::Array(elements) => elements.iter_mut().for_each(hide_in_texts),
+        Value::Object(members) => members.values_mut().for_each(hide_in_texts),
+        Value::Null | Value::Bool(_) | Value::Number(_) => {}
+    }
+}
+
+pub(super) fn text_without_secrets(text: &str) -> String {
+    let mut kept = String::new();
+    let mut copied = 0;
+    for secret in secrets_in(text) {
+        kept.extend([&text[copied..secret.start], HIDDEN]);
+        // A password may take the rest of its line, where a shell would see the next command.
+        let own = &text[secret.clone()];
+        let command = own
+            .find([';', '|', '&', '`', '('])
+            .filter(|at| own[*at..].contains(' '));
+        copied = command.map_or(secret.end, |at| secret.start + at);
+    }
+    kept + &text[copied..]
+}
+
 fn is_secret_label(label: &str) -> bool {
     let lower = label.to_ascii_lowercase();
     let mut words = lower.split(|c: char| !c.is_ascii_alphabetic());
@@ -62,6 +104,13 @@ fn is_secret_label(label: &str) -> bool {
 }
 
 fn hide(value: &mut Value) -> bool {
+    if let Some(list) = value
+        .as_array_mut()
+        .filter(|list| list.iter().all(Value::is_string))
+    {
+        list.fill(HIDDEN.into());
+        return !list.is_empty();
+    }
     let is_plain = value.is_string() || value.is_number();
     if is_plain {
         *value = HIDDEN.into();
@@ -159,7 +208,10 @@ fn without_secret_options(line: &str) -> Option<String> {
                 || before.eq_ignore_ascii_case("password") && own.starts_with('\'');
             is_secret.then_some(0)
         };
-        if let Some(shown) = shown {
+        // A command that makes the value is no secret, and will run.
+        let is_command =
+            own.contains('"') && own.contains(' ') && (own.contains("$(") || own.contains('`'));
+        if let Some(shown) = shown.filter(|_| !is_command) {
             kept.extend([&line[copied..word.start() + shown], HIDDEN]);
             copied = word.end();
         } else if let [b'"', .., b'"'] | [b'\'', .., b'\''] = own.as_bytes()

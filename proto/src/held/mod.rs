@@ -11,6 +11,7 @@
 //! - `progress`: how far it has come, across the requests of a client
 //! - `inquiry`: one question
 //! - `notice`: what the agent is told
+//! - `summary`: the call on one line
 //! - `arguments`: as a yes covers them, and as a person sees them
 
 #![warn(clippy::wildcard_enum_match_arm)]
@@ -22,9 +23,11 @@ mod inquiry;
 mod labelled;
 mod notice;
 mod progress;
+mod summary;
 
 pub use audited::{AUDITED_BYTES_MAX, audited_arguments, has_secret_name};
 pub use call::{Clearance, Hashes, HeldCall, Need, Origin, Setting, Standing};
 pub use inquiry::{DoubtedTool, Inquiry};
 pub use notice::Notice;
 pub use progress::{ForwardedCall, Progress, Seal, WrongState};
+pub use summary::{headline, summary};

@@ -65,7 +65,9 @@ impl Notice {
         let message = message.trim_end().trim_end_matches('.');
         let what = match id {
             Some(id) => format!("{message} ({id})"),
-            None => format!("{message}. Your user must approve this call"),
+            None => format!(
+                "{message}. Your user must approve this call in Tollgate's dashboard or at a terminal"
+            ),
         };
         let mut text = format!(
             "[APPROVAL REQUIRED] {what}. Call again with the same arguments; open until {time} UTC."

@@ -28,7 +28,7 @@ pub struct Progress {
     pub(super) confirmation: Option<(Fingerprint, Confirmation)>,
     #[serde(default)]
     asked_ms: u64,
-    /// The client has declined by itself, as one does that runs without a person.
+    /// The client has shown the form to nobody: it has declined at once, or has left the field out.
     #[serde(default)]
     pub(super) is_unseen: bool,
     /// The definition that the question offers to settle. The server may list another by the time
@@ -140,11 +140,15 @@ impl Progress {
         let result = result.and_then(Object::read).unwrap_or_default();
         let is_accepted = result.text("action").as_deref() == Some("accept");
         let content = result.child("content");
-        let consents = content.get(CONSENT).is_none_or(|field| field == b"true");
+        let consent = content.get(CONSENT);
         self.doubt
             .take_if(|_| content.get(REMEMBER).is_none_or(|field| field != b"true"));
-        self.is_unseen = !is_accepted && unix_ms < self.asked_ms + READING_MS;
-        *confirmation = if is_accepted && consents {
+        self.is_unseen = if is_accepted {
+            consent.is_none()
+        } else {
+            unix_ms < self.asked_ms + READING_MS
+        };
+        *confirmation = if is_accepted && consent.is_some_and(|field| field == b"true") {
             Confirmation::Accepted
         } else {
             Confirmation::Declined

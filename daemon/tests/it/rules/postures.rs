@@ -349,6 +349,16 @@ fn asking_home() -> Home {
     home
 }
 
+fn assert_recorded_consent(home: &Home, consent: &str) {
+    eventually("the trail has the answer", || {
+        let trail = home
+            .command(&["audit", "--wrap", "--json"])
+            .output()
+            .unwrap();
+        String::from_utf8_lossy(&trail.stdout).contains(&format!(r#""consent":"{consent}""#))
+    });
+}
+
 #[test]
 fn wrap_asks_the_clients_user_where_it_can() {
     let home = asking_home();
@@ -363,7 +373,14 @@ fn wrap_asks_the_clients_user_where_it_can() {
             .contains("it deletes"),
         "{question}"
     );
-    wrap.send(json!({ "jsonrpc": "2.0", "id": question["id"], "result": { "action": "accept" } }));
+    let message = question["params"]["message"].as_str().unwrap();
+    assert!(
+        message.starts_with("delete_customer: customer_id: c1\nTollgate asks: it"),
+        "{message}"
+    );
+    let yes = json!({ "action": "accept", "content": { "approve": true } });
+    wrap.send(json!({ "jsonrpc": "2.0", "id": question["id"], "result": yes }));
+    assert_recorded_consent(&home, "approved");
     let response = wrap.receive();
     assert!(
         code(&response).is_none() && response["result"].is_object(),
@@ -383,14 +400,25 @@ fn a_question_that_its_client_declines_at_once_becomes_an_approval() {
             json!({ "action": "accept", "content": { "approve": false } }),
             "[REFUSED]",
         ),
+        (
+            json!({ "action": "accept", "content": { "approve": "true" } }),
+            "[REFUSED]",
+        ),
+        (
+            json!({ "action": "accept", "content": {} }),
+            "[APPROVAL REQUIRED]",
+        ),
+        (json!({ "action": "accept" }), "[APPROVAL REQUIRED]"),
         (json!({ "action": "cancel" }), "[APPROVAL REQUIRED]"),
     ] {
         let question = wrap.call("delete_customer", &json!({ "customer_id": "c1" }));
         let fields = &question["params"]["requestedSchema"]["properties"];
         assert_eq!(fields["approve"]["type"], "boolean");
+        assert_eq!(fields["approve"]["default"], false);
         wrap.send(json!({ "jsonrpc": "2.0", "id": question["id"], "result": result }));
         assert_stopped(&wrap.receive(), "approval", told);
     }
+    assert_recorded_consent(&home, "refused");
     assert!(
         home.output(&["approvals", "list"])
             .contains("delete_customer")
@@ -401,13 +429,24 @@ fn a_question_that_its_client_declines_at_once_becomes_an_approval() {
 fn wrap_shows_a_notice_on_the_desktop_where_it_cannot() {
     let home = asking_home();
     for name in ["notify-send", "osascript"] {
-        std::fs::write(home.path(name), "#!/bin/sh\necho \"$@\" > notice\n").unwrap();
+        std::fs::write(
+            home.path(name),
+            "#!/bin/sh\necho \"$DBUS_SESSION_BUS_ADDRESS\" $@ > notice\n",
+        )
+        .unwrap();
         std::fs::set_permissions(home.path(name), std::fs::Permissions::from_mode(0o755)).unwrap();
     }
     let mut command = home.command(&["wrap", "-c", "policy.json", "--hold", "0s"]);
+    // Many clients pass none of these. Only the scripts above are in the PATH, so no bus is used.
+    for name in ["DBUS_SESSION_BUS_ADDRESS", "XDG_RUNTIME_DIR", "DISPLAY"] {
+        command.env_remove(name);
+    }
     let mut wrap = Piped::start(command.args(demo()).env("PATH", home.path(""))).initialized();
     assert_stopped(
-        &wrap.call("delete_customer", &json!({})),
+        &wrap.call(
+            "delete_customer",
+            &json!({ "customer_id": "a>b", "password": "sesame" }),
+        ),
         "approval",
         "it deletes",
     );
@@ -417,6 +456,17 @@ fn wrap_shows_a_notice_on_the_desktop_where_it_cannot() {
         notice.ends_with('\n')
     });
     let id = notice.split_whitespace().last().unwrap();
+    let call = "delete_customer: customer_id: a＞b, password: (hidden)";
+    assert!(notice.contains(&format!("Tollgate {call}")), "{notice}");
+    assert!(
+        cfg!(target_os = "macos") || notice.starts_with("unix:path=/run/user/"),
+        "{notice}"
+    );
+    let shown = home.output(&["approvals", "show", id]);
+    assert!(
+        shown.starts_with("call       delete_customer: customer_id: a>b"),
+        "{shown}"
+    );
     assert!(
         notice.contains("delete_customer") && home.output(&["approvals", "list"]).contains(id),
         "{notice}"

@@ -119,9 +119,18 @@ impl Open {
     }
 }
 
+/// The result of a question. Whoever accepts one of the gateway's also says yes in its field.
+pub fn form(question: &Value, action: &str) -> Value {
+    let field = &question["params"]["requestedSchema"]["properties"]["approve"];
+    if action == "accept" && field.is_object() {
+        return json!({ "action": action, "content": { "approve": true } });
+    }
+    json!({ "action": action })
+}
+
 pub fn respond(client: &Client, question: &Value, answer: &str) {
     let response =
-        json!({ "jsonrpc": "2.0", "id": question["id"], "result": { "action": answer } });
+        json!({ "jsonrpc": "2.0", "id": question["id"], "result": form(question, answer) });
     assert_eq!(client.post(response.to_string().as_bytes()).status, 202);
 }
 

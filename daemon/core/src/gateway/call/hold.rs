@@ -196,6 +196,12 @@ impl HeldRequest {
         Some(recorder)
     }
 
+    fn note_consent(&mut self, consent: Option<&'static str>) {
+        if let Some(recorder) = &mut self.recorder {
+            recorder.notes().consent = consent;
+        }
+    }
+
     /// Gets what the call needs and judges it again, until it has a reply. `held` is the verdict so far, if there is one.
     async fn advance(
         &mut self,
@@ -245,6 +251,7 @@ impl HeldRequest {
                     None => break,
                 },
                 Ok(NextStep::Forward(mut admitted)) => {
+                    self.note_consent(call.is_some().then_some("approved"));
                     if let Some(call) = call.filter(|_| self.protocol.era == Era::Modern) {
                         admitted.approved(call.forwarded(&self.progress));
                     }
@@ -416,6 +423,7 @@ impl HeldRequest {
         if let Some(report) = self.recorder.as_ref().and_then(|own| own.report()) {
             report.note_notice(notice);
         }
+        self.note_consent(notice.state);
         let body = notice.to_response(
             &self.id,
             self.calls_tool,

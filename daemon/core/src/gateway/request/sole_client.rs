@@ -26,11 +26,11 @@ use proto::{
     admit::Subject,
     approval::Approval,
     audit::{Operation, Record},
-    held::{DoubtedTool, Notice},
+    held::{DoubtedTool, Notice, headline},
     id::ServerName,
     mcp::{self, Era, Violation},
     policy::{BASELINE_RULE, POSTURE_RULE},
-    scan::Envelope,
+    scan::{Envelope, Kind},
 };
 use std::{
     cell::{Cell, RefCell},
@@ -48,6 +48,8 @@ pub struct SoleClient {
     pub command: Option<Connection>,
     /// Methods pass that no version of MCP has.
     pub passes_any_method: bool,
+    /// Of those methods, notifications pass.
+    pub passes_any_notification: bool,
     /// Where approvals are kept.
     pub state_directory: PathBuf,
     /// The file that exists once any `wrap` of the user has had a policy that masks or cuts.
@@ -64,6 +66,7 @@ impl Default for SoleClient {
         Self {
             command: None,
             passes_any_method: false,
+            passes_any_notification: false,
             state_directory: PathBuf::new(),
             placeholder_key: None,
             trail: None,
@@ -109,10 +112,21 @@ impl SoleClient {
         era: Era,
         extra_methods: &[String],
     ) -> Result<Subject<'m>, Violation> {
-        match self.passes_any_method {
-            true => Subject::of(message, era, None, &[message.method.to_owned()]),
-            false => Subject::of(message, era, None, extra_methods),
+        let method = message.method;
+        let has_no_id = matches!(message.kind, Kind::Notification);
+        // A server may run a request that lacks its id, so the name must say what it is too.
+        let is_notification = has_no_id && method.starts_with("notifications/");
+        if self.passes_any_method || self.passes_any_notification && is_notification {
+            return Subject::of(message, era, None, &[method.to_owned()]);
         }
+        let subject = Subject::of(message, era, None, extra_methods);
+        // No reply tells the client of this loss.
+        if has_no_id && subject.is_err() {
+            tell_user(format_args!(
+                "dropped `{method:.200}`, which MCP does not have: --extra-method lets it pass"
+            ));
+        }
+        subject
     }
 
     /// Tells the user how to approve a call. The agent is not told, because one with a shell would run the command.
@@ -128,8 +142,9 @@ impl SoleClient {
         // Whoever has chosen a posture does not expect to watch a log for its questions.
         if [POSTURE_RULE, BASELINE_RULE].contains(&&*approval.question.rule) {
             desktop::show_notice(&format!(
-                "{:.80} waits for your approval. In a terminal, run: tollgate approvals approve {}",
-                approval.question.tool, approval.id
+                "{}\nThis call waits for your approval. In a terminal, run: tollgate approvals approve {}",
+                headline(&approval.question.tool, &approval.question.arguments, 80),
+                approval.id
             ));
         }
     }

@@ -1,6 +1,9 @@
 //! Held calls on every way in.
 
-use crate::ways::{Agent, World};
+use crate::{
+    calls::form,
+    ways::{Agent, World},
+};
 use serde_json::{Value, json};
 use std::thread::scope;
 
@@ -35,7 +38,7 @@ pub fn params(tool: &str, mark: &str, earlier: Option<&Value>, action: &str) -> 
         .into_iter()
         .flat_map(|all| all.keys())
     {
-        params["inputResponses"][key] = json!({ "action": action });
+        params["inputResponses"][key] = form(&result["inputRequests"][key], action);
     }
     params
 }
