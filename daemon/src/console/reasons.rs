@@ -1,33 +1,34 @@
-//! Why a request was denied, as a sentence. An audit line has only a code and the JSON Pointer of a rule.
+//! Why a request was denied, as a sentence made from its code and the JSON Pointer of its rule.
 
 use super::ui::words::capital;
+use proto::policy::{BASELINE_RULE, POSTURE_RULE};
 
-/// The list that a rule is in, and its number there, from 1.
-fn place(rule: &str) -> Option<(&str, usize)> {
-    // The name of a tool may be that of a list, or a number.
-    let mut steps = rule.split('/').skip(if rule.starts_with("/all_tools/") {
+/// The list that a rule is in.
+fn list_of(rule: &str) -> Option<&str> {
+    // The name of a tool may be that of a list.
+    let depth = if rule.starts_with("/all_tools/") {
         2
     } else {
         3
-    });
-    Some((
-        steps.next()?,
-        steps.next()?.parse::<usize>().ok()?.checked_add(1)?,
-    ))
+    };
+    rule.split('/').nth(depth)
 }
 
 pub(super) fn sentence(code: &str, rule: &str) -> String {
-    let sentence = match (code, place(rule)) {
-        ("rule", Some(("require", number))) => {
-            return format!("The arguments do not meet requirement {number}.");
+    let sentence = match (code, list_of(rule)) {
+        ("rule", _) if [BASELINE_RULE, POSTURE_RULE].contains(&rule) => {
+            "It does not count as reading."
         }
-        ("rule", Some((_, number))) => return format!("Rule {number} denies this call."),
-        ("rule", None) => "A rule denies this call.",
+        ("rule", Some("require")) => "The arguments are not as the policy requires.",
+        ("rule", _) => "A rule denies this call.",
         ("hidden", _) if rule == "(renamed)" => "The tool has another name here.",
         ("hidden", _) => "The tool is hidden.",
         ("default", _) => "The policy does not list it.",
         ("limit", _) => "It would exceed a limit.",
         ("approval", _) => "It needs a person's approval.",
+        ("mask", _) if rule == "(placeholder)" => {
+            "It would write a placeholder in the place of the real content."
+        }
         ("mask", _) => "Its arguments have data that must not be sent.",
         ("changed", _) => "Its changed definition is not accepted yet.",
         ("decider", _) => "A decision server denies it.",
@@ -52,14 +53,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_rule_is_named_by_its_list_and_number() {
+    fn a_requirement_is_told_from_a_tool_of_that_name() {
         assert_eq!(
             sentence("rule", "/all_tools/require/0"),
-            "The arguments do not meet requirement 1."
+            "The arguments are not as the policy requires."
         );
         assert_eq!(
             sentence("rule", "/tools/require/deny_if/1"),
-            "Rule 2 denies this call."
+            "A rule denies this call."
         );
         assert_eq!(sentence("token_invalid", ""), "Token invalid.");
     }

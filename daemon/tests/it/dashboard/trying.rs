@@ -62,7 +62,7 @@ fn only_an_admins_second_click_runs_the_call_and_it_counts() {
     let decided = attempt(&tab, "hello", "");
     assert!(decided.contains("The policy allows this call."));
     let send = between(&decided, r#"name="send" value=""#, "\"");
-    assert!(attempt(&tab, "changed", send).contains("do not meet requirement 1"));
+    assert!(attempt(&tab, "changed", send).contains("The policy requires that args.message"));
     let (_operators, operator) = office("operator", &server);
     assert!(!attempt(&operator, "hello", send).contains("What the agent gets"));
     assert_eq!(server.recorder().count("echo"), 0);

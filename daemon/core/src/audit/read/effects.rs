@@ -81,7 +81,7 @@ pub fn rule_effects<'r>(
         (
             of_posture.map(|(_, clause)| {
                 let how = if decision == Some("allow") {
-                    "approved, although"
+                    "asked because"
                 } else {
                     "because"
                 };

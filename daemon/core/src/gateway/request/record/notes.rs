@@ -8,6 +8,7 @@ use proto::{
     replies::Findings,
     scan::Envelope,
 };
+use std::borrow::Cow;
 
 #[cold]
 pub(super) fn of_client(name: &str) -> Box<RuleNotes> {
@@ -72,9 +73,21 @@ impl Recorder {
     pub fn approval(&mut self, id: ApprovalId) {
         self.record.approval = Some(id);
     }
+    /// Notes the sentence of the written rule that denies a call. Only the policy's own text is
+    /// kept, since a sentence that was made for this call may quote its arguments.
+    #[cold]
+    pub fn rule_message(&mut self, denial: &Denial<'_>) {
+        if let (Code::Rule, Cow::Borrowed(message)) = (denial.code, &denial.message)
+            && denial.rule.starts_with('/')
+            && !message.is_empty()
+        {
+            self.notes().message = Some((*message).to_owned());
+        }
+    }
     /// Notes the denial that shadow mode does not enforce.
     #[cold]
     pub fn shadow(&mut self, denial: &Denial<'_>) {
+        self.rule_message(denial);
         self.record.decision = "shadow";
         self.record.code = Some(denial.code.as_str());
         self.record.rule = Some(denial.rule.to_string());
