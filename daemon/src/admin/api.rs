@@ -4,7 +4,7 @@ use super::{
     AdminState,
     error::AdminError,
     guard::Caller,
-    local::{self, LocalAdmin},
+    local::{self, LocalAdmin, LocalRules},
     people,
     routes::Handler,
 };
@@ -19,6 +19,11 @@ use std::sync::Arc;
 pub enum Api {
     Gateway(Arc<AdminState>),
     Local(Arc<dyn LocalAdmin>),
+}
+
+fn no_local_rules() -> AdminError {
+    let why = "a gateway's exceptions are under `baseline.except` in its configuration";
+    (StatusCode::NOT_FOUND, why.to_owned())
 }
 
 impl Api {
@@ -45,18 +50,27 @@ impl Api {
         }
     }
 
+    fn local(&self) -> Result<&Arc<dyn LocalAdmin>, AdminError> {
+        match self {
+            Self::Gateway(_) => Err(no_local_rules()),
+            Self::Local(local) => Ok(local),
+        }
+    }
+
+    /// Asks for something that only a machine without a gateway has.
+    pub async fn with_rules<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&dyn LocalRules) -> Result<T, AdminError> + Send + 'static,
+    ) -> Result<T, AdminError> {
+        local::aside(self.local()?, move |local| {
+            work(local.rules().ok_or_else(no_local_rules)?)
+        })
+        .await
+    }
+
     /// See [`LocalAdmin::always_allow`].
     pub async fn always_allow(&self, approval: String) -> Result<(), AdminError> {
-        match self {
-            Self::Gateway(_) => Err((
-                StatusCode::NOT_FOUND,
-                "a gateway's exceptions are under `baseline.except` in its configuration"
-                    .to_owned(),
-            )),
-            Self::Local(local) => {
-                local::aside(local, move |local| local.always_allow(&approval)).await
-            }
-        }
+        local::aside(self.local()?, move |local| local.always_allow(&approval)).await
     }
 
     /// The posture of the baseline, and the tools of this server that it excepts.

@@ -3,7 +3,13 @@
 use super::error::AdminError;
 use bytes::Bytes;
 use http::StatusCode;
-use proto::{admin::AdminCall, policy::Baseline};
+use proto::{
+    admin::AdminCall,
+    policy::{
+        Baseline,
+        outlook::{RuleChange, ServerOutlook},
+    },
+};
 use serde_json::Value;
 use std::sync::Arc;
 
@@ -20,6 +26,59 @@ pub trait LocalAdmin: Send + Sync {
 
     /// The user's baseline with the exceptions of this server, if it can be read.
     fn baseline(&self, server: &str) -> Option<Baseline>;
+
+    /// `None`: it has no protected servers.
+    fn rules(&self) -> Option<&dyn LocalRules> {
+        None
+    }
+}
+
+/// Shows and changes what happens at protected servers. Its methods may block.
+pub trait LocalRules {
+    /// Excepts the call of an approval, or its tool, from the baseline's posture.
+    fn except(&self, approval: &str, scope: ExceptionScope) -> Result<(), AdminError>;
+
+    /// Whether an exception for the tool of an approval would let any code run.
+    fn frees_any_code(&self, approval: &str) -> Result<bool, AdminError>;
+
+    /// What will happen to each tool of a server.
+    fn outlook(&self, server: &str) -> Result<ServerOutlook, AdminError>;
+
+    /// Changes the file of a server, or says why that would not have the wanted effect.
+    fn change_rules(
+        &self,
+        server: &str,
+        change: &RuleChange,
+        any_code_confirmed: bool,
+    ) -> Result<(), AdminError>;
+
+    fn unprotected(&self) -> Result<Unprotected, AdminError>;
+}
+
+/// How much an exception for a waiting call covers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ExceptionScope {
+    /// Calls with exactly these arguments.
+    Call,
+    /// Every call of its tool, unless that runs any code.
+    Tool,
+    /// Every call of its tool, after a person has confirmed that any code may run.
+    AnyCode,
+}
+
+/// What the user's clients start without Tollgate.
+pub struct Unprotected {
+    pub servers: Vec<UnprotectedServer>,
+    /// A sentence on what cannot be listed.
+    pub unseen: &'static str,
+}
+
+pub struct UnprotectedServer {
+    pub name: String,
+    pub client: &'static str,
+    pub project: Option<String>,
+    /// The reason and the remedy.
+    pub why: String,
 }
 
 fn failed<E>(_: E) -> AdminError {

@@ -2,8 +2,6 @@
 
 mod rows;
 
-pub(super) use rows::subject;
-
 use super::{
     Failure, Page, Reply, Section, Visit, followed,
     ui::{
@@ -213,7 +211,7 @@ impl Filter {
     }
 }
 
-pub(super) async fn show(visit: Visit) -> Reply {
+async fn show(visit: Visit) -> Reply {
     let filter: Filter = visit.query()?;
     let found = match filter.by.is_empty() {
         true => lines(&visit, &filter).await,

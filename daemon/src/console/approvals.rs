@@ -1,7 +1,7 @@
 //! Approvals: the calls that wait for a person's yes, and those that did.
 
 use super::{
-    Failure, Page, Reply, Section, Visit, activity, grants, policy_url, servers,
+    Failure, Page, Reply, Section, Visit, activity, grants, laptop, policy_url, servers,
     ui::{
         self, Icon, Tone,
         field::{Field, Problems, hidden},
@@ -9,6 +9,7 @@ use super::{
         words::{self, relative_text},
     },
 };
+use crate::admin::ExceptionScope;
 use axum::{
     Router,
     routing::{get, post},
@@ -17,14 +18,16 @@ use http::StatusCode;
 use maud::{Markup, html};
 use proto::admin::approvals::{AnswerApproval, Approval, GetApproval, GetApprovals};
 use proto::{
-    admin::approvals::Answer,
-    held::arguments::readable,
-    policy::{BASELINE_RULE, GUARDED_FILE_REASON},
+    admin::approvals::{Answer, Approvals},
+    held::{self, arguments::readable},
+    policy::{BASELINE_RULE, GUARDED_FILE_REASON, outlook::ExceptedCall},
 };
 use serde::Deserialize;
 
 /// Open approvals on a page. Each may have 16 KiB of arguments.
 const OPEN_ROWS: usize = 8;
+/// Most characters of the arguments beside a tool's name.
+const HEADLINE_COLUMNS: usize = 72;
 /// A page with longer arguments is not fetched again by itself, bytes.
 const LIVE_BYTES_MAX: usize = 64 << 10;
 
@@ -39,6 +42,34 @@ pub(super) fn router() -> Router {
 pub(super) fn url(visit: &Visit, id: &str) -> String {
     let id = percent_encoding::utf8_percent_encode(id, percent_encoding::NON_ALPHANUMERIC);
     visit.url(&format!("approvals/{}", id.to_string().replace("%5F", "_")))
+}
+
+/// The tool with the arguments that matter most, if the reader may see those.
+fn headline(approval: &Approval) -> Markup {
+    let arguments = approval.arguments.as_deref().unwrap_or_default();
+    let summary = held::summary(arguments, HEADLINE_COLUMNS);
+    html! { (ui::text(&approval.tool)) @if !summary.is_empty() { span.subject { " · " (ui::text(&summary)) } } }
+}
+
+/// The waiting calls, for a card of another page.
+pub(super) fn waiting_list(visit: &Visit, waiting: &Approvals) -> Markup {
+    html! {
+        @if waiting.approvals.is_empty() { (ui::nothing("No call is waiting.")) }
+        ul.items {
+            @for approval in &waiting.approvals {
+                li id={ "approval-" (approval.id) } {
+                    div {
+                        span.call { (headline(approval)) }
+                        span.clip.muted.small {
+                            (ui::text(&asker(approval))) " on " (ui::text(&approval.server)) " · " (relative_text(&approval.asked))
+                            @if !approval.message.is_empty() && approval.rule != BASELINE_RULE { " · " (ui::text(&approval.message)) }
+                        }
+                    }
+                    a.button href=(url(visit, &approval.id)) { "Review" span.unseen { " " (ui::text(&approval.tool)) } }
+                }
+            }
+        }
+    }
 }
 
 fn list_page(visit: &Visit, is_open: bool, list: Markup) -> Reply {
@@ -89,10 +120,10 @@ async fn closed(visit: Visit) -> Reply {
     let rows = html! {
         @for approval in &found.approvals {
             tr id={ "approval-" (approval.id) } {
-                td { a.name href=(url(&visit, &approval.id)) { (ui::text(&approval.tool)) } span.muted.wide { " on " (ui::text(&approval.server)) } }
+                td { a.name href=(url(&visit, &approval.id)) { (headline(approval)) } span.muted.wide { " on " (ui::text(&approval.server)) } }
                 td { (state(approval)) }
                 td.wide { (ui::text(&asker(approval))) }
-                td.wide { @if let Some(answer) = approval.answers.last() { (ui::text(&answer.by)) } }
+                td.wide { @if let Some(answer) = approval.answers.last() { (visit.name_of(&answer.by)) } }
                 td.num.muted { (relative_text(&approval.asked)) }
             }
         }
@@ -121,7 +152,7 @@ fn one_page(visit: &Visit, approval: &Approval, note: &str, problems: &Problems)
         "Approval",
         card(visit, approval, note, problems),
     )
-    .about(html! { code { (approval.id) } })
+    .about(html! { @if visit.api.has_gateway() { code { (approval.id) } } })
     .back(visit.url("approvals"), "Approvals")
     .refused_if(!problems.is_empty());
     match approval
@@ -169,9 +200,12 @@ fn card(visit: &Visit, approval: &Approval, note: &str, problems: &Problems) -> 
     html! {
         article.card.approval id={ "approval-" (id) } {
             header {
-                h2 {
-                    (ui::text(&asker(approval))) (if is_open { " wants" } else { " wanted" }) " to call " (ui::text(&approval.tool))
-                    @if has_pages(visit, approval) { " on " (ui::text(&approval.server)) }
+                div {
+                    h2 { (headline(approval)) }
+                    p.muted {
+                        (ui::text(&asker(approval))) (if is_open { " wants" } else { " wanted" }) " to call this"
+                        @if has_pages(visit, approval) { " on " (ui::text(&approval.server)) }
+                    }
                 }
                 span.muted.small {
                     "asked " (relative_text(&approval.asked))
@@ -202,6 +236,9 @@ fn card(visit: &Visit, approval: &Approval, note: &str, problems: &Problems) -> 
                         button.button.danger name="yes" value="false" { (Icon::Close) "Refuse" }
                         @if may_approve && can_be_excepted(visit, approval) {
                             button.button name="yes" value="always" title="Approves this call, and stops asking about this tool of this server" { "Always allow this tool" }
+                            @if ExceptedCall::of(&approval.tool, approval.arguments.as_deref().unwrap_or_default()).is_some() {
+                                button.button name="yes" value="call" title="Approves this call, and stops asking about exactly these arguments" { "Always allow this call" }
+                            }
                         }
                         @if may_approve { button.button.primary name="yes" value="true" { (Icon::Check) "Approve" } }
                         @if approval.is_excerpt && is_listed { a.button.primary href=(url(visit, id)) { "Read all arguments" } }
@@ -235,7 +272,7 @@ fn can_be_excepted(visit: &Visit, approval: &Approval) -> bool {
 fn facts(visit: &Visit, approval: &Approval) -> Markup {
     html! {
         dl.facts {
-            @if !approval.message.is_empty() { dt { "Why" } dd { (ui::text(&approval.message)) } }
+            @if !approval.message.is_empty() { dt { "Why" } dd { (ui::message(&ui::text(&approval.message))) } }
             @if has_pages(visit, approval) {
                 dt { "Server" }
                 dd { a href=(servers::url(visit, &approval.server)) { (ui::text(&approval.server)) } }
@@ -244,8 +281,10 @@ fn facts(visit: &Visit, approval: &Approval) -> Markup {
                     (grants::link(visit, &approval.grant))
                     @if let Some(label) = &approval.label { span.muted { " · " (ui::text(label)) } }
                 }
-                dt { "Policy" }
-                dd { a href=(policy_url(visit, &approval.policy, &approval.server, &approval.rule)) title=(ui::text(&approval.rule)) { (ui::text(&approval.policy)) } }
+                @if visit.api.has_gateway() {
+                    dt { "Policy" }
+                    dd { a href=(policy_url(visit, &approval.policy, &approval.server, &approval.rule)) title=(ui::text(&approval.rule)) { (ui::text(&approval.policy)) } }
+                }
             } @else if let Some(label) = &approval.label {
                 dt { "Server" } dd { (ui::text(label)) }
             }
@@ -255,7 +294,7 @@ fn facts(visit: &Visit, approval: &Approval) -> Markup {
             }
             @for answer in &approval.answers {
                 dt { @if answer.yes { "Yes" } @else { "No" } }
-                dd { (ui::text(&answer.by)) @if let Some(account) = &answer.account { " (" (ui::text(account)) ")" } span.muted { ", " (relative_text(&answer.time)) }
+                dd { (visit.name_of(&answer.by)) @if let Some(account) = &answer.account { " (" (ui::text(account)) ")" } span.muted { ", " (relative_text(&answer.time)) }
                     @if !answer.note.is_empty() { ": " (ui::text(&answer.note)) }
                 }
             }
@@ -273,6 +312,7 @@ async fn answer(visit: Visit) -> Reply {
         True,
         False,
         Always,
+        Call,
     }
     #[derive(Deserialize)]
     struct Form {
@@ -280,36 +320,55 @@ async fn answer(visit: Visit) -> Reply {
         yes: Button,
         #[serde(default)]
         note: String,
+        #[serde(default)]
+        confirmed: bool,
     }
     let Form {
         id,
         yes: button,
         note,
+        confirmed,
     } = visit.form()?;
+    let scope = match button {
+        Button::True | Button::False => None,
+        Button::Call => Some(ExceptionScope::Call),
+        Button::Always if confirmed => Some(ExceptionScope::AnyCode),
+        Button::Always => Some(ExceptionScope::Tool),
+    };
+    if scope == Some(ExceptionScope::Tool) {
+        let asked = id.clone();
+        // If this cannot be told, the exception itself fails and says why.
+        if let Ok(true) = visit.local(move |local| local.frees_any_code(&asked)).await {
+            let approval = visit.call(GetApproval { id }).await?;
+            return laptop::confirm_any_code(&visit, &approval.server, &approval.tool);
+        }
+    }
     let yes = button != Button::False;
     let request = AnswerApproval {
         id: id.clone(),
         yes,
         note: note.trim().to_owned(),
     };
-    match visit.call(request).await {
-        Ok(answered) if button == Button::Always => {
-            let tool = answered.tool;
-            let excepted = visit.api.always_allow(id).await;
+    match (visit.call(request).await, scope) {
+        (Ok(Approval { tool, .. }), Some(scope)) => {
+            let excepted = visit.local(move |local| local.except(&id, scope)).await;
             visit.go_back(match excepted {
+                Ok(()) if scope == ExceptionScope::Call => Ok(format!(
+                    "Approved, and `{tool}` no longer asks about exactly these arguments."
+                )),
                 Ok(()) => Ok(format!("Approved, and `{tool}` no longer asks.")),
-                Err((status, why)) => Err(Failure::new(
-                    status,
+                Err(why) => Err(Failure::new(
+                    why.status,
                     format!("This call is approved, but the next will ask again: {why}"),
                 )),
             })
         }
-        Ok(answered) => visit.go_back(Ok(match (yes, answered.state.as_str()) {
+        (Ok(answered), None) => visit.go_back(Ok(match (yes, answered.state.as_str()) {
             (false, _) => format!("Refused: `{}` is not called.", answered.tool),
             (true, "open") => "Your approval is counted. The call waits for more.".to_owned(),
             (true, _) => format!("Approved: `{}` may be called once.", answered.tool),
         })),
-        Err(failure) => match visit.call(GetApproval { id: id.clone() }).await {
+        (Err(failure), _) => match visit.call(GetApproval { id: id.clone() }).await {
             Ok(approval) if approval.state == "open" && failure.status != StatusCode::FORBIDDEN => {
                 let mut problems = Problems::default();
                 problems.add(&id, failure.message);

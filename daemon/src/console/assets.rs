@@ -7,7 +7,8 @@ use std::sync::LazyLock;
 
 const STYLE: &str = concat!(
     include_str!("assets/console.css"),
-    include_str!("policies/policies.css")
+    include_str!("policies/policies.css"),
+    include_str!("laptop/laptop.css")
 );
 const SCRIPT: &str = concat!(
     include_str!("assets/console.js"),

@@ -244,7 +244,11 @@ fn reload_banners(visit: &Visit) -> Markup {
 }
 
 fn navigation(visit: &Visit, current: Section, waiting: u32) -> Markup {
-    let of_gateway = [Section::Overview, Section::Grants, Section::Cluster];
+    let of_gateway = [Section::Policies, Section::Grants, Section::Cluster];
+    let current = match current {
+        Section::Policies if !visit.api.has_gateway() => Section::Servers,
+        other => other,
+    };
     let sections = SECTIONS.into_iter();
     let sections =
         sections.filter(|(section, ..)| visit.api.has_gateway() || !of_gateway.contains(section));
@@ -252,7 +256,12 @@ fn navigation(visit: &Visit, current: Section, waiting: u32) -> Markup {
         nav aria-label="Screens" {
             @for (section, name, path, icon, key) in sections {
                 a href=(visit.url(path)) aria-current=[(section == current).then_some("page")] data-key=(key) {
-                    (icon) @if section == Section::Cluster && visit.api.is_alone() { "Status" } @else { (name) }
+                    (icon)
+                    @match section {
+                        Section::Cluster if visit.api.is_alone() => "Status",
+                        Section::Overview if !visit.api.has_gateway() => "Today",
+                        _ => (name),
+                    }
                     @if section == Section::Approvals && waiting > 0 { span.count { (waiting) span.unseen { " waiting" } } }
                 }
             }
@@ -265,7 +274,10 @@ fn person(visit: &Visit) -> Markup {
         form.person method="post" action=(visit.url("sign-out")) {
             (visit.token())
             span.avatar { (Icon::Person) }
-            div { b.clip { (ui::text(&visit.caller.name)) } span.muted.small.wide { (visit.caller.role.as_str()) } }
+            div {
+                b.clip { (visit.name_of(&visit.caller.name)) }
+                span.muted.small.wide { @if visit.api.has_gateway() { (visit.caller.role.as_str()) } @else { "on this machine" } }
+            }
             button.button.small.quiet aria-label="Sign out" title="Sign out" { (Icon::SignOut) }
         }
     }

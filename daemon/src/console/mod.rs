@@ -12,10 +12,12 @@
 mod activity;
 mod approvals;
 mod assets;
+mod calls;
 mod entrance;
 mod followed;
 mod grants;
 mod guard;
+mod laptop;
 mod layout;
 mod limits;
 mod loopback;
@@ -112,6 +114,7 @@ fn router() -> Router {
         .route("/sign-out", post(entrance::sign_out))
         .merge(overview::router())
         .merge(servers::router())
+        .merge(laptop::router())
         .merge(policies::router())
         .merge(grants::router())
         .merge(marks::router())
@@ -124,8 +127,12 @@ fn router() -> Router {
         .method_not_allowed_fallback(wrong_method)
 }
 
-/// The editor of a policy, with this server's tools, at the rule of this JSON Pointer.
+/// The editor of a policy, with this server's tools, at the rule of this JSON Pointer. Without a
+/// gateway, the page of the server shows what no written rule decides.
 fn policy_url(visit: &Visit, policy: &str, server: &str, rule: &str) -> String {
+    if !visit.api.has_gateway() && !rule.starts_with('/') {
+        return servers::url(visit, server);
+    }
     visit.url_with(
         "policies/edit",
         &[("name", policy), ("server", server), ("rule", rule)],

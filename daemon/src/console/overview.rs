@@ -1,7 +1,8 @@
 //! Overview: what the fleet has done lately, and what needs a person. An empty gateway shows three steps instead.
 
 use super::{
-    Failure, Page, Reply, Section, Visit, activity, approvals, limits, policy_url, servers, stops,
+    Failure, Page, Reply, Section, Visit, activity, approvals, calls, laptop, limits, policy_url,
+    servers, stops,
     ui::{
         self, Icon, Tone,
         chart::{Chart, Marks, Series},
@@ -48,7 +49,7 @@ async fn first(visit: &Visit, kind: Kind) -> Result<SearchPage, Failure> {
 
 async fn show(visit: Visit) -> Reply {
     if !visit.api.has_gateway() {
-        return super::activity::show(visit).await;
+        return laptop::today::show(visit).await;
     }
     let figures = visit.call(GetFigures::default()).await;
     let is_quiet = !figures
@@ -95,7 +96,7 @@ async fn show(visit: Visit) -> Reply {
             Err(failure) => div.card { (failure.part()) },
         }
         div.columns #lists {
-            (ui::card("Waiting for approval", link("approvals", "All approvals"), part(&visit, &waiting, waiting_list)))
+            (ui::card("Waiting for approval", link("approvals", "All approvals"), part(&visit, &waiting, approvals::waiting_list)))
             (ui::card("Limits over 80%", link("cluster", "All limits"), part(&visit, &limits, limit_list)))
             (ui::card("Last denials", link("activity?show=denied", "All denials"), part(&visit, &denials, denial_list)))
             (ui::card("Servers", link("servers", "All servers"), part(&visit, &health, server_list)))
@@ -218,23 +219,6 @@ fn charts(figures: &Figures) -> Markup {
     }
 }
 
-fn waiting_list(visit: &Visit, waiting: &Approvals) -> Markup {
-    html! {
-        @if waiting.approvals.is_empty() { (ui::nothing("No call is waiting.")) }
-        ul.items {
-            @for approval in &waiting.approvals {
-                li id={ "approval-" (approval.id) } {
-                    div {
-                        span.clip { (ui::text(&approval.tool)) @if !approval.message.is_empty() { span.muted { " · " (ui::text(&approval.message)) } } }
-                        span.clip.muted.small { (ui::text(&approval.grant)) " on " (ui::text(&approval.server)) " · " (words::relative_text(&approval.asked)) }
-                    }
-                    a.button href=(approvals::url(visit, &approval.id)) { "Review" span.unseen { " " (ui::text(&approval.tool)) } }
-                }
-            }
-        }
-    }
-}
-
 fn limit_list(visit: &Visit, limits: &Limits) -> Markup {
     let full: Vec<_> = limits
         .counters
@@ -258,12 +242,12 @@ fn denial_list(visit: &Visit, denials: &AuditPage) -> Markup {
                 li {
                     div {
                         span.clip {
-                            a.plain href=(activity::url(visit, "request", line.request.as_deref().unwrap_or_default())) { (ui::text(activity::subject(line))) }
+                            a.plain href=(activity::url(visit, "request", line.request.as_deref().unwrap_or_default())) { (ui::text(calls::subject(line))) }
                             span.muted { " · " (ui::text(line.grant.as_deref().unwrap_or_default())) }
                         }
                         span.clip.muted.small {
                             @match &line.policy {
-                                Some(policy) => a.plain href=(policy_url(visit, &policy.name, server, rule)) { "policy " (ui::text(&policy.name)) " · " (ui::text(&super::reasons::sentence(line.code.as_deref().unwrap_or("rule"), rule))) },
+                                Some(policy) => a.plain href=(policy_url(visit, &policy.name, server, rule)) { (ui::text(&calls::why(line))) },
                                 None => (ui::text(server)),
                             }
                         }

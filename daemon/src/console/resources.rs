@@ -124,7 +124,7 @@ pub(super) fn checked_name(name: &str) -> Result<&str, &'static str> {
 pub(super) fn provenance(resource: &Resource) -> Markup {
     html! {
         @match (&resource.changed, &resource.by) {
-            (Some(changed), Some(by)) => { "changed " (words::relative_text(changed)) " by " (ui::text(by)) }
+            (Some(changed), Some(by)) => { "changed " (words::relative_text(changed)) " by " (ui::author(by)) }
             _ if proto::grant::is_imported(resource.label.as_deref()) => "imported from a client's file",
             _ => "from the configuration's files, read-only here",
         }

@@ -92,7 +92,7 @@ pub(super) fn banners(visit: &Visit, stops: &[Stop]) -> Markup {
                 (Icon::Stop)
                 p {
                     b { (subject(stop)) " is stopped: " } (ui::text(&stop.reason))
-                    span.wide { " · " (ui::text(&stop.by)) ", " (words::relative_text(&stop.since)) }
+                    span.wide { " · " (visit.name_of(&stop.by)) ", " (words::relative_text(&stop.since)) }
                     @if let Some(until) = &stop.until { " · ends " (words::relative_text(until)) }
                 }
                 (resume_button(visit, stop))
@@ -113,7 +113,7 @@ async fn list(visit: Visit) -> Reply {
             tr {
                 td { (subject(stop)) }
                 td { (ui::text(&stop.reason)) }
-                td.wide.muted { (ui::text(&stop.by)) ", " (words::relative_text(&stop.since)) }
+                td.wide.muted { (visit.name_of(&stop.by)) ", " (words::relative_text(&stop.since)) }
                 td.num { (resume_button(&visit, stop)) }
             }
         }

@@ -7,7 +7,7 @@ use super::{
     session::Session,
     ui::{self, Icon, Tone, field::hidden},
 };
-use crate::admin::{Api, Caller, Handler};
+use crate::admin::{AdminError, Api, Caller, Handler, LocalRules};
 use axum::{
     extract::FromRequestParts,
     response::{IntoResponse, Response},
@@ -17,7 +17,7 @@ use http::{StatusCode, header, request::Parts, uri::Authority};
 use maud::{Markup, html};
 use proto::admin::{AdminCall, control::Put};
 use serde::de::DeserializeOwned;
-use std::{ops::Deref, sync::Arc};
+use std::{borrow::Cow, ops::Deref, sync::Arc};
 use url::form_urlencoded;
 
 /// What a handler returns: `Ok(page.into())`, [`Visit::done`], or a failure through `?`.
@@ -82,6 +82,25 @@ impl Visit {
             .call_with(&self.caller, request, document.into())
             .await;
         reply.map_err(|(status, message)| Failure { status, message })
+    }
+
+    /// Asks for something that only a machine without a gateway has.
+    pub(super) async fn local<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&dyn LocalRules) -> Result<T, AdminError> + Send + 'static,
+    ) -> Result<T, Failure> {
+        let reply = self.api.with_rules(work).await;
+        reply.map_err(|(status, message)| Failure { status, message })
+    }
+
+    /// A person's name for this reader. Whoever has come by a link is only known by a user id.
+    pub(super) fn name_of<'n>(&self, name: &'n str) -> Cow<'n, str> {
+        let is_user_id = name == "local" || name.starts_with("uid:");
+        ui::text(if is_user_id && name == &*self.caller.name {
+            "You"
+        } else {
+            name
+        })
     }
 
     /// Whether the person's role allows this call. What it does not allow is not offered.
@@ -175,10 +194,15 @@ impl Visit {
         }
     }
 
+    /// The address of the page that the form was on.
+    pub(super) fn return_url(&self) -> String {
+        let page = form_urlencoded::parse(&self.form).find(|(name, _)| name == "return");
+        self.url(own_page(&page.unwrap_or_default().1))
+    }
+
     /// Returns to the page that the form was on, which says what was done, or why not.
     pub fn go_back(&self, done: Result<String, Failure>) -> Reply {
-        let page = form_urlencoded::parse(&self.form).find(|(name, _)| name == "return");
-        let url = self.url(own_page(&page.unwrap_or_default().1));
+        let url = self.return_url();
         match done {
             Ok(sentence) => self.done(&url, sentence),
             Err(failure) if failure.status == StatusCode::FORBIDDEN => Err(failure),

@@ -160,6 +160,18 @@ pub struct AuditLine {
     pub rest: serde_json::Map<String, serde_json::Value>,
 }
 
+impl AuditLine {
+    /// Whether the call has waited for a person, in an approval or in its client's own question.
+    pub fn has_waited(&self) -> bool {
+        self.approval.is_some() || self.rest.contains_key("consent")
+    }
+
+    /// Its latency, unless most of that is the time in which a person has thought.
+    pub fn server_latency_us(&self) -> Option<u64> {
+        self.latency_us.filter(|_| !self.has_waited())
+    }
+}
+
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct AuditPolicy {
     pub name: String,

@@ -8,7 +8,7 @@ use super::{
     work::Work,
 };
 use crate::{
-    console::{Failure, Reply, Visit, ui::Tone},
+    console::{Failure, Reply, Visit, laptop, ui::Tone},
     policy_form::{EMPTY, with_line_feeds},
 };
 use http::StatusCode;
@@ -257,9 +257,13 @@ async fn answer(visit: &Visit, mut sent: Sent, mut around: Surroundings, rule: &
         };
         around.tried = Some(visit.call_with(request, work.state.text.clone()).await);
     }
-    Ok(page::show(visit, &work, &around)
-        .refused_if(around.is_held_back)
-        .into())
+    let page = if visit.api.has_gateway() {
+        page::show(visit, &work, &around)
+    } else {
+        let in_force = laptop::server::in_force(visit, &work.state.name).await;
+        page::as_text(visit, &work, &around, in_force)
+    };
+    Ok(page.refused_if(around.is_held_back).into())
 }
 
 /// The server's tools; or none, and the reason in the state.

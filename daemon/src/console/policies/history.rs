@@ -57,7 +57,7 @@ pub(super) async fn show(visit: Visit) -> Reply {
                     li { div {
                         a.name href=(visit.here_with("version", &one.version.to_string()))
                             aria-current=[(Some(one) == chosen).then_some("true")] { "Version " (one.version) }
-                        span.clip.muted.small { (words::relative_text(&one.changed)) " by " (ui::text(&one.by)) }
+                        span.clip.muted.small { (words::relative_text(&one.changed)) " by " (ui::author(&one.by)) }
                     }
                     @if one.is_present { (ui::badge(Tone::Good, "present")) } }
                 }

@@ -89,7 +89,7 @@ pub(super) fn names(visit: &Visit, list: &str, names: &[String], total: usize) -
 pub(super) fn changed(policy: &PolicyUse) -> Markup {
     html! {
         @if let Some(changed) = &policy.changed { (words::relative_text(changed)) }
-        @if let Some(by) = &policy.by { " by " (ui::text(by)) }
+        @if let Some(by) = &policy.by { " by " (ui::author(by)) }
     }
 }
 

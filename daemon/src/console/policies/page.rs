@@ -9,7 +9,7 @@ use super::{
 };
 use crate::{
     console::{
-        Failure, Page, Section, Visit,
+        Failure, Page, Section, Visit, servers,
         ui::{
             self, Confirm, Icon, Tone,
             field::{Field, Problems, hidden, problem},
@@ -54,30 +54,50 @@ pub(super) fn carried(visit: &Visit, state: &State) -> Markup {
     }
 }
 
-pub(super) fn show(visit: &Visit, work: &Work, around: &Surroundings) -> Page {
+fn form(visit: &Visit, work: &Work, around: &Surroundings, panes: Markup) -> Markup {
     let state = &work.state;
     let is_unsaved = match state.is_new {
         true => state.text != crate::policy_form::EMPTY,
         false => state.text != around.saved_text(),
     };
-    let body = html! {
+    html! {
         form.stack #editor method="post" action=(action(visit, state)) data-auto="update" data-unsaved[is_unsaved || !work.is_whole()] {
             // The first button is the one that Enter presses.
             button.unseen #update name="do" value="update" tabindex="-1" aria-hidden="true" { "Apply" }
             (carried(visit, state))
             (bar(visit, work, around, is_unsaved))
             div.stack.tight #notices { (notices(visit, work, around)) }
-            div.editor #panes {
-                div.stack #sections {
-                    (sections::posture(work))
-                    (sections::all_tools(work))
-                    (tools(work))
-                    @for (section, typed) in PolicySection::OPTIONAL.into_iter().zip(&state.new_entries) { (sections::card(work, section, typed)) }
-                }
-                div.stack.beside { (text(work)) (trial(work, around)) }
-            }
+            div.editor #panes { (panes) }
         }
+    }
+}
+
+/// The editor of a protected server. It has no rows, since those show one policy alone, and the
+/// server's page has the controls for all rules together.
+pub(super) fn as_text(visit: &Visit, work: &Work, around: &Surroundings, in_force: Markup) -> Page {
+    let name = &work.state.name;
+    let panes = html! { div.stack { (text(work)) (trial(work, around)) } (in_force) };
+    Page::new(
+        Section::Policies,
+        &format!("Policy of {name}"),
+        form(visit, work, around, panes),
+    )
+    .about(html! { "Limits, conditions and further masks, in " (around.file()) "." })
+    .back(servers::url(visit, name), name)
+}
+
+pub(super) fn show(visit: &Visit, work: &Work, around: &Surroundings) -> Page {
+    let state = &work.state;
+    let panes = html! {
+        div.stack #sections {
+            (sections::posture(work))
+            (sections::all_tools(work))
+            (tools(work))
+            @for (section, typed) in PolicySection::OPTIONAL.into_iter().zip(&state.new_entries) { (sections::card(work, section, typed)) }
+        }
+        div.stack.beside { (text(work)) (trial(work, around)) }
     };
+    let body = form(visit, work, around, panes);
     let title = if state.is_new {
         "New policy"
     } else {
@@ -108,7 +128,7 @@ fn actions(visit: &Visit, policy: &PolicyUse, state: &State) -> Markup {
     let grant = visit.url_with("grants/new", &[("server", &state.server), ("policy", name)]);
     html! {
         @if policy.grants_total == 0 && visit.may::<Put>() { (ui::link_button(&grant, Icon::Key, "Create a grant")) }
-        @if let Some(version) = policy.version.filter(|_| visit.api.has_gateway()) {
+        @if let Some(version) = policy.version {
             (ui::link_button(&visit.url_with("policies/history", &[("name", name)]), Icon::History, "History"))
             @if visit.may::<Delete>() {
                 (Confirm {
@@ -141,7 +161,8 @@ fn bar(visit: &Visit, work: &Work, around: &Surroundings, is_unsaved: bool) -> M
         div.row.bar #bar {
             @if state.is_new { div data-manual { (Field::new("name", "Name", &state.name).problems(&problems)) } }
             @else { (hidden("name", &state.name)) }
-            (Field::new("server", "Tools of", &state.server).select(&servers))
+            @if visit.api.has_gateway() { (Field::new("server", "Tools of", &state.server).select(&servers)) }
+            @else { (hidden("server", &state.server)) p.muted { "A policy only adds to what your baseline restricts." } }
             div.row.push #saving {
                 span role="status" { @if is_unsaved { (ui::state(Tone::Warn, "Not saved")) } }
                 @if is_unsaved && !state.is_new {
@@ -184,7 +205,7 @@ fn notices(visit: &Visit, work: &Work, around: &Surroundings) -> Markup {
             @let why = format!("Only the policy's own names are shown: {}", brief(&state.unreached, 400));
             (ui::notice(Tone::Warn, with_button(ui::message(&why), "retry", "Ask again")))
         }
-        @if !work.baseline.is_open() {
+        @if !work.baseline.is_open() && visit.api.has_gateway() {
             (ui::notice(Tone::Plain, html! { "The baseline applies beside this policy: it " (work.baseline.effect()) "." }))
         }
         @if let Some(form) = form {

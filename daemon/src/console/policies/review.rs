@@ -8,7 +8,7 @@ use super::{
 };
 use crate::{
     console::{
-        Page, Reply, Section, Visit,
+        Page, Reply, Section, Visit, servers,
         ui::{self, Icon, Tone, field::hidden, words},
     },
     policy_form::merge,
@@ -151,9 +151,12 @@ pub(super) async fn answer(
     };
     let is_refused = saves && (refused.is_some() || overtaken.is_some());
     let page = Page::new(Section::Policies, &format!("Review {}", state.name), body);
-    let page = page
-        .about(html! { "Nothing is saved yet." })
-        .back(visit.url("policies"), "Policies");
+    let page = page.about(html! { "Nothing is saved yet." });
+    let page = if visit.api.has_gateway() {
+        page.back(visit.url("policies"), "Policies")
+    } else {
+        page.back(servers::url(visit, &state.name), &state.name)
+    };
     Ok(page.refused_if(is_refused).into())
 }
 

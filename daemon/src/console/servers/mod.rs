@@ -7,7 +7,7 @@ mod pasted;
 mod save;
 
 use super::{
-    Failure, Page, Reply, Section, Visit, activity, policy_url, resources, stops,
+    Failure, Page, Reply, Section, Visit, activity, laptop, resources, stops,
     ui::{
         self, Confirm, Icon, Tone,
         field::hidden,
@@ -73,7 +73,7 @@ pub(super) fn health_state(health: &Health) -> Markup {
     ui::state(tone, health.word())
 }
 
-fn state(server: &Resource, health: &Health, is_stopped: bool) -> Markup {
+pub(super) fn state(server: &Resource, health: &Health, is_stopped: bool) -> Markup {
     match server.state.as_str() {
         "active" if is_stopped => ui::state(Tone::Bad, "stopped"),
         "active" => health_state(health),
@@ -82,7 +82,7 @@ fn state(server: &Resource, health: &Health, is_stopped: bool) -> Markup {
 }
 
 /// The URL or the program in a summary.
-fn target(server: &Resource) -> &str {
+pub(super) fn target(server: &Resource) -> &str {
     server
         .summary
         .split_once(' ')
@@ -90,6 +90,9 @@ fn target(server: &Resource) -> &str {
 }
 
 async fn list(visit: Visit) -> Reply {
+    if !visit.api.has_gateway() {
+        return laptop::list::show(visit).await;
+    }
     let listing: Listing = visit.query()?;
     let (found, health, stops) = tokio::join!(
         resources::search(&visit, Kind::Server, &listing),
@@ -129,17 +132,9 @@ async fn list(visit: Visit) -> Reply {
     ];
     let add = html! { @if visit.may_add() { (ui::primary_link(&visit.url("servers/new"), Icon::Plus, "Add server")) } };
     let is_empty = found.total == 0 && listing.q.is_empty();
-    let (about, advice) = if visit.api.has_gateway() {
-        (
-            "The MCP servers behind this gateway, and how they did in the last minutes.",
-            "Add the MCP servers that your agents call. Each gets an endpoint at this gateway.",
-        )
-    } else {
-        (
-            "The MCP servers that you have protected, and how they did in the last minutes.",
-            "Run `tollgate protect` in your project.",
-        )
-    };
+    let about = "The MCP servers behind this gateway, and how they did in the last minutes.";
+    let advice =
+        "Add the MCP servers that your agents call. Each gets an endpoint at this gateway.";
     let body = html! {
         @if is_empty {
             div.card { (ui::empty(Icon::Server, "No servers yet", advice, add.clone())) }
@@ -159,6 +154,9 @@ async fn list(visit: Visit) -> Reply {
 }
 
 async fn show(visit: Visit) -> Reply {
+    if !visit.api.has_gateway() {
+        return laptop::server::show(visit).await;
+    }
     let (name, listing) = (
         visit.query::<resources::Named>()?.name,
         visit.query::<Listing>()?,
@@ -207,7 +205,8 @@ async fn show(visit: Visit) -> Reply {
         (recent)
         @if !sessions.is_empty() { (session_card(&visit, &sessions)) }
     };
-    let about = html! { code { (ui::text(target(&server))) } @if visit.api.has_gateway() { " · " (resources::provenance(&server)) } };
+    let about =
+        html! { code { (ui::text(target(&server))) } " · " (resources::provenance(&server)) };
     let page = Page::new(Section::Servers, &name, body)
         .about(about)
         .back(visit.url("servers"), "Servers");
@@ -237,7 +236,6 @@ fn actions(visit: &Visit, server: &Resource, is_stopped: bool) -> Markup {
             })
         }
         @if visit.may_add() { (ui::primary_link(&visit.url_with("policies/new", &[("server", name)]), Icon::Policy, "New policy")) }
-        @if !visit.api.has_gateway() { (ui::primary_link(&policy_url(visit, name, name, ""), Icon::Policy, "Edit its policy")) }
     }
 }
 
@@ -319,14 +317,14 @@ fn tool_row(
                 }
             }
             td.wide.nowrap { (ui::text(&tool.class)) }
-            td { (ui::badge(tone, tool.risk.as_str())) (settle_button(visit, server, tool)) }
+            td { div.row.unbroken { (ui::badge(tone, tool.risk.as_str())) (settle_button(visit, server, tool)) } }
             td.wider.muted.small { (ui::message(&tool.reason)) }
         }
     }
 }
 
 /// The form has the digest, so that it settles only the definition that was shown.
-fn settle_button(visit: &Visit, server: &str, tool: &Tool) -> Markup {
+pub(super) fn settle_button(visit: &Visit, server: &str, tool: &Tool) -> Markup {
     let digest = tool
         .digest
         .as_ref()
@@ -336,7 +334,7 @@ fn settle_button(visit: &Visit, server: &str, tool: &Tool) -> Markup {
             form method="post" action=(visit.url("servers/settle")) data-in-place data-steady id={ "settle-" (digest) } {
                 (visit.token()) (visit.return_here())
                 (hidden("name", server)) (hidden("tool", &tool.name)) (hidden("digest", digest))
-                button.button.small title="The guess is not sure. Say that this definition is harmless" { "Settle" }
+                button.button.small title="The guess is not sure. Say that this definition is harmless" { span { "Settle" span.wide { " as harmless" } } }
             }
         }
     }

@@ -113,6 +113,8 @@ fn line(values: &[Option<u64>], top: u64) -> (String, String) {
 fn before(seconds: u64) -> String {
     match seconds {
         0 => "now".to_owned(),
+        7_200.. if seconds.is_multiple_of(3_600) => format!("{} h ago", seconds / 3_600),
+        7_200.. => format!("{} h {} min ago", seconds / 3_600, seconds / 60 % 60),
         _ if seconds.is_multiple_of(60) => format!("{} min ago", seconds / 60),
         _ => format!("{seconds} s ago"),
     }

@@ -90,6 +90,11 @@ pub fn description(tool: &proto::admin::servers::Tool, brief: &str) -> Markup {
     }
 }
 
+/// Who has changed something. The admin socket knows only a user id, which says little to a reader.
+pub(super) fn author(name: &str) -> Markup {
+    html! { @if name.starts_with("uid:") { span title=(text(name)) { "a local admin" } } @else { (text(name)) } }
+}
+
 pub fn badge(tone: Tone, word: &str) -> Markup {
     html! { span.badge.(tone.class()) { (text(word)) } }
 }

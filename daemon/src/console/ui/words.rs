@@ -39,6 +39,13 @@ pub fn capital(text: &str) -> String {
     first.into_iter().chain(rest).collect()
 }
 
+/// The last part of a project's path, by which its user knows it.
+pub(in crate::console) fn folder(path: &str) -> &str {
+    path.rsplit(['/', '\\'])
+        .find(|part| !part.is_empty())
+        .unwrap_or(path)
+}
+
 /// `950`, `1.5k`, `20M`
 pub fn compact(number: u64) -> String {
     match number {

@@ -27,7 +27,7 @@ fn the_activity_opens_with_tool_calls_and_one_field_finds_them() {
         assert_eq!([rows("search=ECH"), rows("search=nothing")], [2, 0]);
         assert_eq!(rows("search=echo+quarter"), usize::from(sees_arguments));
         let page = tab.page("activity");
-        assert_eq!(page.contains("message: Quarterly"), sees_arguments);
+        assert_eq!(page.contains("Quarterly"), sees_arguments);
         let export = between(&page, "activity.csv?", "\"");
         assert!(
             !tab.page(&format!("activity.csv?{export}"))
@@ -48,6 +48,24 @@ fn an_approval_says_who_wants_to_do_what() {
     let denial = client.call("echo", json!({})).denial();
     assert_eq!(denial.as_deref(), Some("approval"));
     let page = Tab::sign_in(office.address, &office.token).page("approvals");
-    assert_eq!(between(&page, "<h2>", "</h2>"), "g wants to call echo on s");
+    assert_eq!(between(&page, "<h2>", "</h2>"), "echo");
+    assert!(page.contains("g wants to call this on s"));
     assert!(!page.contains(">/tools/echo/approve/0<"));
+}
+
+#[test]
+fn a_denial_says_what_its_rule_is() {
+    let upstream = upstream();
+    let conditions = json!([{ "path": "args.amount", "op": "lte", "value": 5 }]);
+    let tools = json!({ "echo": { "require": [{ "conditions": conditions }] } });
+    let (office, client) = office("viewer", &json!({ "url": upstream.url() }), &tools, "");
+    client.call("echo", json!({ "amount": 6 }));
+    office.gate.audit(1, |line| line["code"] == "rule");
+    let tab = Tab::sign_in(office.address, &office.token);
+    for page in ["", "activity"].map(|path| tab.page(path)) {
+        assert!(
+            page.contains("requires that args.amount is at most 5."),
+            "{page}"
+        );
+    }
 }

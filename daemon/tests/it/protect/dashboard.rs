@@ -5,6 +5,7 @@ use std::fs;
 use support::{
     dashboard::{Tab, between, parts, request},
     piped::Piped,
+    played::{self, Played, played},
     setups::{
         import::assert_says,
         protect::{Laptop, SHOP, demo_entry},
@@ -26,6 +27,191 @@ fn answer(tab: &Tab, button: &str) -> String {
     )
 }
 
+const SERVER_PAGE: &str = "servers/show?name=demo";
+
+fn outcome<'p>(page: &'p str, tool: &str) -> &'p str {
+    between(page, &format!(r#"data-tool="{tool}" data-outcome=""#), "\"")
+}
+
+/// Submits a form of the server's page.
+fn change(tab: &Tab, path: &str, fields: &[(&str, &str)]) -> String {
+    tab.submit(
+        path,
+        &[&[("name", "demo"), ("return", SERVER_PAGE)], fields].concat(),
+    )
+}
+
+fn remove_exception(tab: &Tab) -> String {
+    let page = tab.page(SERVER_PAGE);
+    let id = between(&page, r#"name="id" value=""#, "\"");
+    change(tab, "servers/remove-exception", &[("id", id)])
+}
+
+fn start_with_tools(laptop: &Laptop, tab: &Tab) -> Piped {
+    let mut wrap = laptop.start("home/shop").initialized();
+    wrap.request("tools/list", &json!({}));
+    support::eventually("the tools are pinned", || {
+        tab.page(SERVER_PAGE).contains("data-tool")
+    });
+    wrap
+}
+
+fn laptop_with_shell() -> (Laptop, Played) {
+    let mut list = played::tools(["run_command"]);
+    list["tools"][0]["description"] = json!("Runs a shell command");
+    list["tools"][0]["inputSchema"]["properties"] = json!({ "command": { "type": "string" } });
+    let server = played(false, move |asked| match asked.method {
+        "tools/list" => asked.result(list.clone()),
+        "tools/call" => asked.text("done"),
+        _ => asked.raw("405 No", ""),
+    });
+    let entry = json!({ "type": "http", "url": server.entry()["url"] });
+    let laptop = Laptop::of(SHOP, &json!({ "demo": entry }));
+    laptop.protect("--yes").unwrap();
+    (laptop, server)
+}
+
+#[test]
+fn each_choice_on_the_page_of_a_server_is_what_the_next_call_gets() {
+    let laptop = Laptop::protected();
+    let dashboard = laptop.dashboard();
+    let tab = &dashboard.tab;
+    assert_says(&tab.page(SERVER_PAGE), "not known yet");
+    let mut wrap = start_with_tools(&laptop, tab);
+    let page = tab.page(SERVER_PAGE);
+    let tools = ["echo", "delete_customer"];
+    assert_eq!(tools.map(|tool| outcome(&page, tool)), ["passes", "asks"]);
+    for tool in tools {
+        for wanted in ["denied", "passes", "asks", "denied", "asks", "passes"] {
+            let page = change(
+                tab,
+                "servers/outcome",
+                &[("tool", tool), ("outcome", wanted)],
+            );
+            let got = match code(&wrap.call(tool, &json!({}))) {
+                None => "passes",
+                Some("approval") => "asks",
+                Some(_) => "denied",
+            };
+            assert_eq!([outcome(&page, tool), got], [wanted; 2], "{tool}");
+        }
+    }
+
+    let mut file = laptop.json(SHOP);
+    file["mcpServers"]["demo"]["env"] = json!({ "DB": "production" });
+    laptop.write(SHOP, &file.to_string());
+    let page = tab.page(SERVER_PAGE);
+    assert_says(&page, "Lapsed");
+    assert_eq!(outcome(&page, "delete_customer"), "asks");
+    assert!(!remove_exception(tab).contains("Lapsed"));
+}
+
+#[test]
+fn one_command_is_allowed_by_a_click_and_a_whole_shell_by_two() {
+    let (laptop, _server) = laptop_with_shell();
+    let dashboard = laptop.dashboard();
+    let tab = &dashboard.tab;
+    let mut wrap = start_with_tools(&laptop, tab);
+    let mut runs =
+        |command| code(&wrap.call("run_command", &json!({ "command": command }))).is_none();
+    assert!(!runs("npm test"));
+    assert_says(&tab.page("approvals"), "Always allow this call");
+    assert_says(&answer(tab, "call"), "no longer asks about exactly");
+    assert_eq!(
+        ["npm test", "npm test", "rm -r docs"].map(&mut runs),
+        [true, true, false]
+    );
+    assert_says(
+        between(&tab.page(SERVER_PAGE), "Passes: ", "</p>"),
+        "npm test",
+    );
+
+    let whole = [
+        ("tool", "run_command"),
+        ("outcome", "passes"),
+        ("confirmed", "true"),
+    ];
+    assert_says(
+        &change(tab, "servers/outcome", &whole[..2]),
+        "Allow any code",
+    );
+    let second_step = answer(tab, "always");
+    assert_says(&second_step, "Allow any code");
+    assert!(!runs("rm -r docs"));
+    let id = between(&second_step, r#"name="id" value=""#, "\"");
+    tab.submit(
+        "approvals/answer",
+        &[("id", id), ("yes", "always"), whole[2]],
+    );
+    assert!(runs("ls"));
+    change(tab, "servers/outcome", &[whole[0], ("outcome", "asks")]);
+    assert!(!runs("ls"));
+    change(tab, "servers/outcome", &whole);
+    assert!(runs("ls"));
+}
+
+#[test]
+fn the_mask_that_is_shown_is_the_one_in_force() {
+    let laptop = Laptop::protected();
+    let dashboard = laptop.dashboard();
+    let tab = &dashboard.tab;
+    let mut wrap = start_with_tools(&laptop, tab);
+    let mut shown_and_done = |page: String| {
+        let echoed = wrap.call("echo", &json!({ "message": "DB_PASSWORD=x8Kq2mVz7Lp4" }));
+        [
+            page.contains("Masks secrets in results"),
+            echoed.to_string().contains("[masked"),
+        ]
+    };
+    assert_eq!(shown_and_done(tab.page(SERVER_PAGE)), [true; 2]);
+    assert_eq!(
+        shown_and_done(change(tab, "servers/unmask", &[])),
+        [false; 2]
+    );
+    assert_eq!(shown_and_done(remove_exception(tab)), [true; 2]);
+    let page = change(tab, "servers/unmask", &[("field", "app_token")]);
+    assert_says(&page, "No mask for <code>app_token");
+    assert_eq!(shown_and_done(page), [true; 2]);
+}
+
+#[test]
+fn today_has_each_agent_a_refusal_a_denial_and_what_is_not_protected() {
+    let laptop = Laptop::protected();
+    let policy = "version: \"1\"\ndefault: allow\ntools: { echo: { deny_if: [{ conditions: [], reason: Not today }] } }\n";
+    fs::write(laptop.policy("home/shop"), policy).unwrap();
+    let mut file = laptop.json(SHOP);
+    file["mcpServers"]["<later>"] = json!({ "command": "notes" });
+    laptop.write(SHOP, &file.to_string());
+    let dashboard = laptop.dashboard();
+    let tab = &dashboard.tab;
+    assert_says(&tab.page(""), "No tool has been called today");
+    let mut wrap = start_with_tools(&laptop, tab);
+    delete(&mut wrap, "c1");
+    assert_says(
+        between(&tab.page(""), "Waiting for you", "</section>"),
+        "customer_id: c1",
+    );
+    answer(tab, "false");
+    delete(&mut wrap, "c1");
+    wrap.call(
+        "echo",
+        &json!({ "path": format!("{}/cart.rs", "/folder".repeat(30)) }),
+    );
+    wrap.finish();
+    let page = tab.page("");
+    assert_says(&page, "0 approved, 1 refused");
+    for (card, parts) in [
+        ("Claude Code in", [">shop<", "2 calls"]),
+        ("Asked you", ["customer_id: c1", "refused"]),
+        ("Denied", ["folder/cart.rs", "Not today."]),
+        ("Not protected", ["&lt;later&gt;", "tollgate protect"]),
+    ] {
+        let card = between(&page, &format!("<h2>{card}"), "</section>");
+        parts.iter().for_each(|part| assert_says(card, part));
+    }
+    assert_says(&tab.page("activity"), "A person said no.");
+}
+
 #[test]
 fn a_person_sees_calls_and_answers_them() {
     let laptop = Laptop::protected();
@@ -34,7 +220,9 @@ fn a_person_sees_calls_and_answers_them() {
     assert_eq!(delete(&mut wrap, "c1").as_deref(), Some("approval"));
     let dashboard = laptop.dashboard();
     let tab = &dashboard.tab;
-    support::eventually("the call is shown", || tab.page("").contains("order 7"));
+    support::eventually("the call is shown", || {
+        tab.page("activity").contains("order 7")
+    });
     for (page, parts) in [
         ("activity?server=demo", ["Claude Code", "home/shop"]),
         ("activity?by=server,tool", ["demo", "echo"]),
@@ -42,35 +230,53 @@ fn a_person_sees_calls_and_answers_them() {
         ("servers", ["~/shop/.mcp.json", "healthy"]),
         (
             "servers/show?name=demo",
-            ["create_charge", "it can move money"],
+            ["create_charge", "can move money"],
         ),
         ("policies", ["demo", "Claude Code"]),
         (
             "policies/edit?name=demo",
-            [
-                "The baseline holds its calls for a person",
-                "A posture holds",
-            ],
+            ["In force now", "Masks secrets in results"],
         ),
     ] {
         let page = tab.page(page);
         parts.iter().for_each(|part| assert_says(&page, part));
         assert!(
-            !page.contains("/grants") && !page.contains("/new"),
+            ![
+                "/grants",
+                "/new",
+                "/policies\"",
+                "uid:",
+                "revision",
+                "type=\"radio"
+            ]
+            .iter()
+            .any(|part| page.contains(part)),
             "{page}"
         );
     }
 
     assert_says(&answer(tab, "true"), "may be called once");
     assert_eq!(delete(&mut wrap, "c1"), None);
+    support::eventually("the approved call is offered", || {
+        tab.page(SERVER_PAGE).contains("servers/allow-call")
+    });
+    let offered = between(&tab.page(SERVER_PAGE), r#"name="arguments" value=""#, "\"")
+        .replace("&quot;", "\"");
+    let page = change(
+        tab,
+        "servers/allow-call",
+        &[("tool", "delete_customer"), ("arguments", &offered)],
+    );
+    assert!(!page.contains("servers/allow-call"), "{page}");
+    assert_eq!(delete(&mut wrap, "c1"), None);
     assert_eq!(delete(&mut wrap, "c2").as_deref(), Some("approval"));
     assert_says(&answer(tab, "always"), "no longer asks");
     assert_eq!(delete(&mut wrap, "c3"), None);
 
-    wrap.call("echo", &json!({ "message": laptop.path(SHOP) }));
+    wrap.call("create_charge", &json!({ "path": laptop.path(SHOP) }));
     assert!(!tab.page("approvals").contains("Always allow"));
     assert_says(&answer(tab, "always"), "the next will ask again");
-    assert!(!laptop.holds("home/.config/tollgate/exceptions", "echo"));
+    assert!(!laptop.holds("home/.config/tollgate/policies", "create_charge"));
 }
 
 #[test]
@@ -135,7 +341,7 @@ fn servers_of_two_projects_with_one_name_are_kept_apart() {
     );
     laptop.protect("--undo --yes").unwrap();
     let servers = dashboard.tab.page("servers");
-    assert_eq!(servers.matches("not protected").count(), 1, "{servers}");
+    assert_eq!(servers.matches(">not protected<").count(), 1, "{servers}");
 }
 
 #[test]

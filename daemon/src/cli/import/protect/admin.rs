@@ -8,10 +8,10 @@ mod policies;
 mod servers;
 mod trail;
 
-use super::server::ProtectedServer;
+use super::{UNSEEN, coverage, server::ProtectedServer};
 use crate::{
-    admin::{AdminError, LocalAdmin},
-    cli::{import::names, wrap::all_states},
+    admin::{AdminError, ExceptionScope, LocalAdmin, LocalRules, Unprotected, UnprotectedServer},
+    cli::wrap::all_states,
 };
 use http::StatusCode;
 use proto::admin::{
@@ -24,7 +24,10 @@ use proto::admin::{
     servers::{GetHealth, GetTools},
     trail::{GetAudit, GetUsage},
 };
-use proto::policy::Baseline;
+use proto::policy::{
+    Baseline,
+    outlook::{RuleChange, ServerOutlook},
+};
 use serde_json::Value;
 use std::{
     fs,
@@ -36,7 +39,7 @@ pub(in crate::cli) struct WrapAdmin;
 
 impl WrapAdmin {
     pub(in crate::cli) fn has_wraps() -> bool {
-        !Wraps::find().directories.is_empty()
+        !directories().is_empty()
     }
 }
 
@@ -66,33 +69,29 @@ fn with_status(error: anyhow::Error) -> AdminError {
     (own.unwrap_or(StatusCode::CONFLICT), format!("{error:#}"))
 }
 
+fn directories() -> Vec<PathBuf> {
+    let found = all_states().into_iter().flat_map(fs::read_dir).flatten();
+    let mut directories = Vec::from_iter(found.flatten().map(|entry| entry.path()));
+    directories.retain(|path| path.is_dir());
+    directories.sort();
+    directories
+}
+
+fn with_wraps<T>(work: impl FnOnce(&Wraps) -> anyhow::Result<T>) -> Result<T, AdminError> {
+    Wraps::find()
+        .and_then(|wraps| work(&wraps))
+        .map_err(with_status)
+}
+
 impl Wraps {
-    fn find() -> Self {
-        let found = all_states().into_iter().flat_map(fs::read_dir).flatten();
-        let mut directories = Vec::from_iter(found.flatten().map(|entry| entry.path()));
-        directories.retain(|path| path.is_dir());
-        directories.sort();
-        let servers = ProtectedServer::all();
-        let mut entries = Vec::<Entry>::new();
-        for server in &servers {
-            let title = if servers.iter().filter(|own| own.name == server.name).count() == 1 {
-                server.name.clone()
-            } else if server.first_target.is_none() {
-                server.label.clone()
-            } else {
-                names::unused(&server.qualified_name(), |title| {
-                    servers.iter().any(|own| own.label == title)
-                        || entries.iter().any(|own| own.title == title)
-                })
-            };
-            let server = server.clone();
-            entries.push(Entry { title, server });
-        }
-        entries.sort_by(|one, other| one.title.cmp(&other.title));
-        Self {
-            directories,
-            entries,
-        }
+    fn find() -> anyhow::Result<Self> {
+        let titled = ProtectedServer::titled()?.into_iter();
+        Ok(Self {
+            directories: directories(),
+            entries: titled
+                .map(|(title, server)| Entry { title, server })
+                .collect(),
+        })
     }
 
     fn entry(&self, title: &str) -> anyhow::Result<&Entry> {
@@ -120,7 +119,7 @@ macro_rules! calls {
         fn answer(path: &str, request: Value, $document: &[u8]) -> anyhow::Result<Value> {
             match path {
                 $(<$request>::PATH => {
-                    let $wraps = Wraps::find();
+                    let $wraps = Wraps::find()?;
                     let $name = serde_json::from_value::<$request>(request)?;
                     let reply: <$request as AdminCall>::Reply = $reply;
                     Ok(serde_json::to_value(reply)?)
@@ -143,7 +142,7 @@ calls! { wraps, document;
     Search as request => servers::search(&wraps, &request)?;
     Show as request => servers::show(&wraps, &request)?;
     GetHealth as request => servers::health(&wraps, &request)?;
-    GetTools as request => crate::admin::page_of_tools(&wraps.entry(&request.server)?.tools()?, &request);
+    GetTools as request => crate::admin::page_of_tools(&wraps.entry(&request.server)?.server.tools()?, &request);
     GetChanges as request => wraps.entry(&request.server)?.changes()?;
     AcceptChanges as request => wraps.entry(&request.server)?.accept(document)?;
     SettleTool as request => wraps.entry(&request.server)?.settle(&request)?;
@@ -166,15 +165,56 @@ impl LocalAdmin for WrapAdmin {
     }
 
     fn always_allow(&self, approval: &str) -> Result<(), AdminError> {
-        approvals::always_allow(&Wraps::find(), approval).map_err(with_status)
+        self.except(approval, ExceptionScope::Tool)
     }
 
     fn baseline(&self, server: &str) -> Option<Baseline> {
-        Wraps::find()
-            .entry(server)
-            .ok()?
-            .server
-            .present_baseline()
-            .ok()
+        with_wraps(|wraps| wraps.entry(server)?.server.present_baseline()).ok()
+    }
+
+    fn rules(&self) -> Option<&dyn LocalRules> {
+        Some(self)
+    }
+}
+
+impl LocalRules for WrapAdmin {
+    fn except(&self, approval: &str, scope: ExceptionScope) -> Result<(), AdminError> {
+        with_wraps(|wraps| approvals::except(wraps, approval, scope))
+    }
+
+    fn frees_any_code(&self, approval: &str) -> Result<bool, AdminError> {
+        with_wraps(|wraps| approvals::frees_any_code(wraps, approval))
+    }
+
+    fn outlook(&self, server: &str) -> Result<ServerOutlook, AdminError> {
+        with_wraps(|wraps| wraps.entry(server)?.outlook())
+    }
+
+    fn change_rules(
+        &self,
+        server: &str,
+        change: &RuleChange,
+        any_code_confirmed: bool,
+    ) -> Result<(), AdminError> {
+        with_wraps(|wraps| {
+            wraps
+                .entry(server)?
+                .server
+                .change(None, change, any_code_confirmed)
+        })
+    }
+
+    fn unprotected(&self) -> Result<Unprotected, AdminError> {
+        let rows = coverage().map_err(with_status)?.unprotected;
+        let servers = rows.into_iter().map(|row| UnprotectedServer {
+            name: row.title(),
+            client: row.client,
+            project: row.project.map(|path| path.display().to_string()),
+            why: row.why.unwrap_or_default(),
+        });
+        Ok(Unprotected {
+            servers: servers.collect(),
+            unseen: UNSEEN,
+        })
     }
 }

@@ -1,22 +1,16 @@
 //! The approvals of all wraps as one list.
 
-use super::{Wraps, refusal};
-use crate::{
-    catalog::GuessedTools,
-    cli::{
-        approvals::directory,
-        import::protect::exceptions::{self, StoredException},
-    },
-};
+use super::{Entry, Wraps, refusal};
+use crate::{admin::ExceptionScope, catalog::GuessedTools, cli::approvals::directory};
 use anyhow::{Context as _, bail, ensure};
 use http::StatusCode;
 use proto::{
-    admin::{
-        approvals::{AnswerApproval, Approval, Approvals, GetApprovals},
-        editor::TryCall,
-    },
+    admin::approvals::{AnswerApproval, Approval, Approvals, GetApprovals},
     approval::ApprovalId,
-    policy::{BASELINE_RULE, GUARDED_FILE_REASON, NamedTool},
+    policy::{
+        BASELINE_RULE, GUARDED_FILE_REASON, NamedTool,
+        outlook::{ExceptedCall, Exemption, RuleChange},
+    },
     scan::Object,
 };
 use std::path::{Path, PathBuf};
@@ -99,7 +93,7 @@ pub(super) fn answer(wraps: &Wraps, request: &AnswerApproval) -> anyhow::Result<
     Ok(named(wraps, &path, answered))
 }
 
-pub(super) fn always_allow(wraps: &Wraps, id: &str) -> anyhow::Result<()> {
+pub(super) fn except(wraps: &Wraps, id: &str, scope: ExceptionScope) -> anyhow::Result<()> {
     let (path, id, approval) = find(id)?;
     let is_of_posture =
         approval.rule == BASELINE_RULE && !approval.message.contains(GUARDED_FILE_REASON);
@@ -111,31 +105,49 @@ pub(super) fn always_allow(wraps: &Wraps, id: &str) -> anyhow::Result<()> {
     let setup = setups.find(|own| label.starts_with(&server.name_with(own))).context(
         "it is not certain which entry has started this server: start its client in its project",
     )?;
-    let tools = GuessedTools::of_shown(&entry.tools().unwrap_or_default());
+    let exemptions = match scope {
+        ExceptionScope::Call => {
+            let arguments = approval.arguments.as_deref().unwrap_or_default();
+            let call = ExceptedCall::of(&approval.tool, arguments);
+            vec![Exemption::Call(call.context(
+                "its arguments are too long to be kept, or have a secret",
+            )?)]
+        }
+        ExceptionScope::Tool | ExceptionScope::AnyCode => called_tools(entry, &approval)?
+            .into_iter()
+            .map(Exemption::Tool)
+            .collect(),
+    };
+    for exemption in exemptions {
+        server.change(
+            Some(setup),
+            &RuleChange::Except(exemption),
+            scope == ExceptionScope::AnyCode,
+        )?;
+    }
+    Ok(())
+}
+
+pub(super) fn frees_any_code(wraps: &Wraps, id: &str) -> anyhow::Result<bool> {
+    let approval = get(wraps, id)?;
+    let entry = wraps.entry(&approval.server)?;
+    let called = called_tools(entry, &approval)?;
+    let tools = entry.outlook()?.tools;
+    Ok(tools
+        .iter()
+        .any(|tool| tool.runs_any_code && called.contains(&tool.name)))
+}
+
+/// The exception for a tool that calls others covers none of those, so such a call needs two.
+fn called_tools(entry: &Entry, approval: &Approval) -> anyhow::Result<Vec<String>> {
+    let tools = GuessedTools::of_shown(&entry.server.tools().unwrap_or_default());
     let arguments = approval.arguments.as_deref().map(str::as_bytes);
     let arguments = arguments.filter(|json| Object::read(json).is_some());
-    // The exception for a tool that calls others covers none of those.
     match NamedTool::of(&tools, &approval.tool, arguments) {
-        Some(NamedTool::Name(name)) => {
-            exceptions::add(server, StoredException::new(setup, &name)?)?
-        }
+        Some(NamedTool::Name(name)) => Ok(vec![name.into(), approval.tool.clone()]),
         Some(NamedTool::Missing | NamedTool::Unclear) => {
             bail!("it is not clear which tool it calls: name that in `tollgate protect --allow`")
         }
-        None => {}
+        None => Ok(vec![approval.tool.clone()]),
     }
-    exceptions::add(server, StoredException::new(setup, &approval.tool)?)?;
-    let again = TryCall {
-        tool: approval.tool,
-        arguments: approval.arguments,
-        server: Some(entry.title.clone()),
-    };
-    let mut rules = server.present_rules()?;
-    rules.target = Some(setup.target.clone());
-    let tried = entry.try_call(&rules, &again, entry.policy()?.document.as_bytes());
-    ensure!(
-        !tried.is_ok_and(|tried| tried.code == "approval"),
-        "the server's own policy asks too. Change that under Policies, where the risk `low` exempts a tool"
-    );
-    Ok(())
 }

@@ -3,22 +3,21 @@
 
 use super::{Entry, Wraps, refusal, trail};
 use crate::{
-    catalog::pinned_tools,
     cli::{import::protect::shown, server::wrap_answers::WrapAnswers, wrap::block_on},
     clock,
-    pins::PinStore,
 };
-use anyhow::{Context as _, anyhow, ensure};
+use anyhow::{anyhow, ensure};
 use http::StatusCode;
 use proto::{
     admin::{
         control::{Resource, Resources, Search, SearchPage, Show, Shown},
         members::Done,
         pins::{Changes, SettleTool, Settlement},
-        servers::{GetHealth, Health, HealthList, HealthState, Tool},
+        servers::{GetHealth, Health, HealthList, HealthState},
         trail::{AuditLine, GetAudit},
     },
     control::Kind,
+    policy::outlook::ServerOutlook,
     time::parse_rfc3339,
 };
 
@@ -82,6 +81,7 @@ pub(super) fn health(wraps: &Wraps, request: &GetHealth) -> anyhow::Result<Healt
             ..GetAudit::default()
         };
         let pinned = entry
+            .server
             .pins()
             .and_then(|store| block_on(store.read(""))?.map_err(|why| anyhow!(why)));
         let pinned = pinned.ok().map(|(document, _)| document);
@@ -118,7 +118,7 @@ fn health_by(lines: &[AuditLine]) -> Health {
             .filter(is_recent),
     );
     let errors = calls.iter().copied().filter(has_failed).count() as u64;
-    let mut latencies = Vec::from_iter(calls.iter().filter_map(|line| line.latency_us));
+    let mut latencies = Vec::from_iter(calls.iter().filter_map(|line| line.server_latency_us()));
     latencies.sort_unstable();
     let time = |line: &AuditLine| line.time.clone();
     Health {
@@ -173,27 +173,14 @@ impl Entry {
         }
     }
 
-    fn pins(&self) -> anyhow::Result<PinStore> {
-        let command = self.server.command.as_ref();
-        let command = command.context("it has not run under protection yet: start its client")?;
-        Ok(PinStore::by_fingerprint(
-            &self.server.state(),
-            command,
-            &self.title,
-        ))
-    }
-
-    pub(super) fn tools(&self) -> anyhow::Result<Vec<Tool>> {
-        let (document, _) = block_on(self.pins()?.read(""))?.map_err(|why| anyhow!(why))?;
-        ensure!(
-            document.has_pins(),
-            "its client has not asked for its tools yet"
-        );
-        Ok(pinned_tools(&document))
+    /// A server that has not run yet has its rules, and no tools.
+    pub(super) fn outlook(&self) -> anyhow::Result<ServerOutlook> {
+        self.server
+            .outlook(&self.server.tools().unwrap_or_default())
     }
 
     pub(super) fn changes(&self) -> anyhow::Result<Changes> {
-        let (document, _) = block_on(self.pins()?.read(""))?.map_err(|why| anyhow!(why))?;
+        let (document, _) = block_on(self.server.pins()?.read(""))?.map_err(|why| anyhow!(why))?;
         Ok(Changes {
             server: self.title.clone(),
             pin: "watch".to_owned(),
@@ -204,7 +191,7 @@ impl Entry {
 
     pub(super) fn settle(&self, request: &SettleTool) -> anyhow::Result<Done> {
         let answer = Settlement::new(&request.tool, &request.digest, clock::now().unix_ms);
-        WrapAnswers::open(&self.server.state(), self.pins()?)?
+        WrapAnswers::open(&self.server.state(), self.server.pins()?)?
             .settle(answer.map_err(|why| anyhow!(why))?)?;
         Ok(Done {})
     }
@@ -215,7 +202,7 @@ impl Entry {
                 .split_whitespace()
                 .map(String::from),
         );
-        let store = self.pins()?;
+        let store = self.server.pins()?;
         let accepted = store.update("", move |document| {
             let mut changed = document.clone();
             let is_known = changed.accept(&digests).is_empty();
@@ -230,5 +217,27 @@ impl Entry {
             "nothing was accepted, because the definitions have changed again: look at them anew"
         );
         Ok(Done {})
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn the_wait_for_a_person_is_no_latency() {
+        let time = proto::time::rfc3339(clock::now().unix_ms);
+        let lines = [
+            ("result", "ok", 900),
+            ("approval", "apr_1", 63_000_000),
+            ("consent", "approved", 8_000_000),
+        ];
+        let lines = lines.map(|(field, value, us)| {
+            let line = json!({ "time": time, "tool": "t", "decision": "allow", field: value, "latency_us": us });
+            serde_json::from_value(line).unwrap()
+        });
+        let health = health_by(&lines);
+        assert_eq!((health.calls, health.p99_us), (3, Some(900)));
     }
 }

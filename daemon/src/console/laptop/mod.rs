@@ -1,0 +1,74 @@
+//! The screens of a machine without a gateway.
+//!
+//! `today` shows a `day` of calls. `list` and `server` show what will happen to the next call, with
+//! the baseline, the policies and the exceptions combined, and `change` receives their forms.
+
+mod change;
+mod day;
+pub(super) mod list;
+pub(super) mod server;
+pub(super) mod today;
+
+pub(super) use change::{confirm_any_code, router};
+
+use super::{
+    Failure, Visit,
+    ui::{self, Tone, words},
+};
+use crate::admin::Unprotected;
+use maud::{Markup, html};
+use proto::policy::outlook::{Outcome, ServerOutlook};
+
+const OUTCOMES: [Outcome; 3] = [Outcome::Passes, Outcome::Asks, Outcome::Denied];
+
+fn tone(outcome: Outcome) -> Tone {
+    match outcome {
+        Outcome::Passes => Tone::Good,
+        Outcome::Asks => Tone::Warn,
+        Outcome::Denied => Tone::Bad,
+    }
+}
+
+async fn outlook(visit: &Visit, server: &str) -> Result<ServerOutlook, Failure> {
+    let server = server.to_owned();
+    visit.local(move |local| local.outlook(&server)).await
+}
+
+/// How many tools have each outcome.
+fn tally(outlook: &ServerOutlook) -> Markup {
+    html! {
+        @for outcome in OUTCOMES {
+            @let tools = outlook.tools.iter().filter(|tool| tool.outcome == outcome).count();
+            @let verb = match (outcome, tools) {
+                (Outcome::Passes, 2..) => "pass",
+                (Outcome::Asks, 2..) => "ask",
+                _ => outcome.as_str(),
+            };
+            @if tools > 0 { (ui::state(tone(outcome), &format!("{tools} {verb}"))) }
+        }
+    }
+}
+
+/// `Claude Code in shop`
+fn client_in(client: &str, project: Option<&str>) -> Markup {
+    html! {
+        (ui::text(client))
+        @if let Some(path) = project { " in " span title=(ui::text(path)) { (ui::text(words::folder(path))) } }
+    }
+}
+
+fn unprotected_card(unprotected: &Result<Unprotected, Failure>) -> Markup {
+    let body = unprotected.as_ref().map_or_else(Failure::part, |found| html! {
+        @if found.servers.is_empty() { (ui::nothing("Every server that Tollgate has found is protected.")) }
+        ul.items {
+            @for server in &found.servers {
+                li { div {
+                    span.call { (ui::text(&server.name)) span.muted { " · " (client_in(server.client, server.project.as_deref())) } }
+                    span.call.muted.small { (ui::message(&words::capital(&server.why))) }
+                } }
+            }
+        }
+        footer.muted.small { p { (ui::message(found.unseen)) } }
+    });
+    html! { div #unprotected { (ui::card("Not protected", html! {}, body)) } }
+}
