@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { randomUUID } from "node:crypto";
 import { join } from "node:path";
-import { connect, demo, identityProvider, referenceServer, require, serve, startGateway } from "./world.mjs";
+import { connect, demo, identityProvider, laptop, referenceServer, require, serve, startGateway } from "./world.mjs";
 
 const PATIENCE_MS = 30_000;
 const WIDE = { width: 1280, height: 800 };
@@ -173,7 +173,7 @@ async function fromAnEmptyGateway() {
     await screen("Approvals");
     await shown("Nothing is waiting");
     const waiting = call("get-sum", { a: 20, b: 22 });
-    await page.getByRole("heading", { name: "agent wants to call get-sum on everything" }).waitFor();
+    await page.locator("article", { hasText: "agent wants to call this on everything" }).getByRole("heading", { name: /^get-sum · .*20/ }).waitFor();
     await field("Note").fill("looks right");
     await page.keyboard.press("Enter");
     await refreshed();
@@ -184,7 +184,7 @@ async function fromAnEmptyGateway() {
     assert.match((await waiting).content[0].text, /42/);
     await link("Answered").click();
     await inspect();
-    await link("get-sum").click();
+    await link(/^get-sum · /).click();
     await shown("looks right");
   });
 
@@ -464,10 +464,46 @@ async function inTheDemo() {
   await running.stop();
 }
 
+async function onALaptop() {
+  const running = await laptop();
+  const remove = async (id) => (await running.client.callTool({ name: "delete_customer", arguments: { customer_id: id } }))._meta?.["dev.tollgate/denial"];
+  await step("a call that waits on a laptop is allowed for good", async () => {
+    await page.goto(running.link);
+    await heading("Today");
+    const waiting = remove("c1");
+    await link("Review delete_customer").click();
+    await heading("Approval");
+    await inspect();
+    await button("Always allow this call").click();
+    await shown("no longer asks about exactly these arguments");
+    assert.deepEqual([await waiting, await remove("c1")], [undefined, undefined]);
+  });
+  await step("a tool is denied on the page of its server", async () => {
+    await screen("Servers");
+    await heading("Servers");
+    await inspect();
+    await link("crm").click();
+    const choice = page.getByRole("group", { name: "What happens to delete_customer" });
+    await choice.getByRole("button", { name: "Asks", pressed: true }).waitFor();
+    await inPlace(async () => {
+      await choice.getByRole("button", { name: "Denied" }).click();
+      await choice.getByRole("button", { name: "Denied", pressed: true }).waitFor();
+    });
+    assert.ok(await remove("c1"));
+    await inspect();
+    await screen("Today");
+    await shown("Claude Code in shop");
+    await inspect();
+  });
+  await page.goto("about:blank");
+  await running.stop();
+}
+
 try {
   await fromAnEmptyGateway();
   await withCommandsAndPeople();
   await inTheDemo();
+  await onALaptop();
 } catch (error) {
   console.error(error);
   await page.screenshot({ path: join(process.env.PACKAGES, "failed.png"), fullPage: true });

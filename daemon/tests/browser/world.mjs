@@ -2,11 +2,11 @@
 import { execFileSync, spawn } from "node:child_process";
 import { generateKeyPair, randomBytes, randomUUID, sign } from "node:crypto";
 import { once } from "node:events";
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { createServer } from "node:http";
 import { createRequire } from "node:module";
 import { tmpdir } from "node:os";
-import { join } from "node:path";
+import { dirname, join } from "node:path";
 import { createInterface } from "node:readline";
 import { pathToFileURL } from "node:url";
 import { promisify } from "node:util";
@@ -14,8 +14,8 @@ import { promisify } from "node:util";
 export const require = createRequire(join(process.env.PACKAGES, "package.json"));
 
 /** Starts `tollgate`, and resolves with the first match of a pattern in what it prints. */
-async function start(args, pattern) {
-  const child = spawn(process.env.TOLLGATE, args, { stdio: ["ignore", "pipe", "pipe"] });
+async function start(args, pattern, program = process.env.TOLLGATE, options = {}) {
+  const child = spawn(program, args, { stdio: ["ignore", "pipe", "pipe"], ...options });
   process.on("exit", () => child.kill());
   const ended = once(child, "exit");
   const said = [];
@@ -49,6 +49,26 @@ export async function startGateway(more = {}) {
 export async function demo() {
   const { found, stop } = await start(["demo", "--port", "0"], /http:\S+\/enter\S+/);
   return { link: found, stop };
+}
+
+/** A home whose project has the protected server `crm`, with a client of that and the dashboard. */
+export async function laptop() {
+  const { Client } = require("@modelcontextprotocol/sdk/client/index.js");
+  const { StdioClientTransport } = require("@modelcontextprotocol/sdk/client/stdio.js");
+  const { TOLLGATE, PATH } = process.env;
+  const home = mkdtempSync(join(tmpdir(), "tollgate-browser-"));
+  process.on("exit", () => rmSync(home, { recursive: true, force: true, maxRetries: 5 }));
+  const place = { cwd: join(home, "shop"), env: { HOME: home, XDG_RUNTIME_DIR: home, TOLLGATE, PATH: `${dirname(TOLLGATE)}:${PATH}` } };
+  const file = join(place.cwd, ".mcp.json");
+  mkdirSync(place.cwd);
+  writeFileSync(file, JSON.stringify({ mcpServers: { crm: { command: TOLLGATE, args: ["demo", "server", "--stdio"] } } }));
+  execFileSync(TOLLGATE, ["protect", "--yes"], { ...place, stdio: "pipe" });
+  const client = new Client({ name: "browser-test", version: "1" });
+  await client.connect(new StdioClientTransport({ ...JSON.parse(readFileSync(file)).mcpServers.crm, ...place, stderr: "ignore" }));
+  await client.listTools();
+  // The link is only printed to a terminal, which `script` provides.
+  const { found, stop } = await start(["-qfec", 'exec "$TOLLGATE" dashboard --wrap', "/dev/null"], /http:\S+\/enter\S+/, "script", place);
+  return { link: found, client, stop: () => client.close().then(stop) };
 }
 
 /** Listens on loopback until the test ends, and returns the origin. */

@@ -11,7 +11,7 @@ async function open(name) {
 }
 
 async function approve() {
-  await open("Approvals");
+  await page.locator("#waiting li", { hasText: text }).getByRole("link", { name: "Review" }).click();
   await page.locator("article", { hasText: text }).getByRole("button", { name: "Approve", exact: true }).click();
   await page.getByText("may be called once").first().waitFor();
 }
@@ -29,6 +29,7 @@ async function activity() {
 
 try {
   await page.goto(process.env.LINK);
+  await page.getByRole("heading", { level: 1, name: "Today" }).waitFor();
   await { approve, activity }[action]();
 } finally {
   await browser.close();
