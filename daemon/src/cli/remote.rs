@@ -3,7 +3,8 @@
 use crate::{
     config::{self, FileProblem, has_password_in_clear},
     credentials::user,
-    view::{OAuth, Server},
+    tls,
+    view::{HttpTarget, OAuth, Server},
 };
 use anyhow::{Context as _, anyhow, ensure};
 use serde_json::json;
@@ -12,8 +13,18 @@ use std::{
     sync::Arc,
 };
 
+/// Each names a PEM file that clients trust beside their usual authorities: those that run on
+/// Node.js, and Codex.
+const AUTHORITY_VARIABLES: [&str; 2] = ["NODE_EXTRA_CA_CERTS", "CODEX_CA_CERTIFICATE"];
+/// The variables that decide how a protected URL is reached.
+#[rustfmt::skip]
+pub(super) const CONNECTION_VARIABLES: [&str; 10] = [
+    "HTTPS_PROXY", "https_proxy", "HTTP_PROXY", "http_proxy", "NO_PROXY", "no_proxy",
+    "SSL_CERT_FILE", "SSL_CERT_DIR", AUTHORITY_VARIABLES[0], AUTHORITY_VARIABLES[1],
+];
+
 // The keys of a server with a `url`, as flags.
-#[derive(Debug, Default, clap::Args)]
+#[derive(Clone, Debug, Default, clap::Args)]
 pub(super) struct RemoteArgs {
     /// What the URL speaks: streamable HTTP, or HTTP+SSE [default: auto]
     #[arg(long, value_parser = ["auto", "http", "sse"])]
@@ -33,8 +44,41 @@ pub(super) struct RemoteArgs {
 }
 
 impl RemoteArgs {
+    /// As [`Self::server`], with the proxy and the authorities that the client which has started
+    /// this process names in its variables. Flags come before those.
+    pub(super) fn server_of_client(
+        &self,
+        url: &str,
+        headers: &[String],
+    ) -> anyhow::Result<Arc<Server>> {
+        let mut args = self.clone();
+        args.proxy.get_or_insert_with(|| "env".to_owned());
+        let server = args.server(url, headers)?;
+        let mut target = HttpTarget::clone(server.http().context("the server has no URL")?);
+        if self.ca_file.is_none() {
+            let files = AUTHORITY_VARIABLES.into_iter().filter_map(authority_file);
+            Arc::make_mut(&mut target.pool).extra_ca_files = files.collect();
+        }
+        Ok(server.with_target(target))
+    }
+
     /// The server, checked and with its placeholders filled in as in a configuration.
     pub(super) fn server(&self, url: &str, headers: &[String]) -> anyhow::Result<Arc<Server>> {
+        let loaded = self.load(url, headers)?;
+        for remark in loaded
+            .remarks
+            .iter()
+            .filter(|remark| remark.problem.pointer.ends_with("/url"))
+        {
+            eprintln!("tollgate: {}", remark.problem.message);
+        }
+        let server = loaded.view.servers.values().next();
+        let server = server.context("the URL cannot be used")?;
+        Ok(user::as_user(server, OAuth::default()))
+    }
+
+    /// A configuration with only this server.
+    pub(super) fn load(&self, url: &str, headers: &[String]) -> anyhow::Result<config::Loaded> {
         ensure!(
             !self.proxy.as_deref().is_some_and(has_password_in_clear),
             "other users can read a command line: write --proxy 'http://user:${{PASSWORD}}@host:port' in single quotes and \
@@ -62,20 +106,20 @@ impl RemoteArgs {
             server["headers"][name.trim()] = value.trim().into();
         }
         let text = json!({ "servers": { "server": server } }).to_string();
-        let loaded = config::load_text(&text, Path::new("/"), 1).map_err(|problems| {
+        config::load_text(&text, Path::new("/"), 1).map_err(|problems| {
             let errors = problems.into_iter().filter(FileProblem::is_error);
             let lines: Vec<_> = errors.map(|error| error.problem.message).collect();
             anyhow!(lines.join("\n"))
-        })?;
-        for remark in loaded
-            .remarks
-            .iter()
-            .filter(|remark| remark.problem.pointer.ends_with("/url"))
-        {
-            eprintln!("tollgate: {}", remark.problem.message);
-        }
-        let server = loaded.view.servers.values().next();
-        let server = server.context("the URL cannot be used")?;
-        Ok(user::as_user(server, OAuth::default()))
+        })
     }
+}
+
+/// A file that cannot be used only causes a warning, as in Node.js: the server may not need it.
+fn authority_file(variable: &str) -> Option<PathBuf> {
+    let file = path::absolute(std::env::var_os(variable)?).ok()?;
+    if let Err(error) = tls::certificates(&file) {
+        remark!("tollgate: warning: {variable} is ignored: {error:#}");
+        return None;
+    }
+    Some(file)
 }

@@ -1,5 +1,8 @@
 //! `tollgate wrap`
 
+mod headers;
+mod policy_file;
+
 use super::{
     import::{ProtectedArgs, ProtectedServer, protected_states},
     login::SignInArgs,
@@ -9,7 +12,7 @@ use crate::{
     audit::DirectoryTrail,
     bounds::Bounds,
     clock,
-    config::{given_secrets, inline_secrets, units::HumanDuration},
+    config::{environment, given_secrets, inline_secrets, units::HumanDuration},
     hash::fingerprint,
     pins::PinStore,
     state_file::StateFile,
@@ -17,7 +20,7 @@ use crate::{
     wrap::{self, PolicySource, RuleSetup, Setup, WrappedServer},
 };
 use anyhow::{Context as _, anyhow, ensure};
-use clap::builder::NonEmptyStringValueParser;
+use clap::{Args as _, FromArgMatches as _, builder::NonEmptyStringValueParser};
 use proto::{
     doc::{Problem, Severity},
     limit::HashKey,
@@ -41,7 +44,7 @@ use std::{
   tollgate wrap --policy tickets.yaml --upstream https://tickets.example.com/mcp"
 )]
 pub struct WrapArgs {
-    /// The policy, in any of the three formats
+    /// The policy, in any of the three formats. A change is followed without a restart
     #[arg(
         short = 'c',
         long,
@@ -107,12 +110,7 @@ impl WrapArgs {
             let url = env::var(name).with_context(|| format!("--upstream-env: {name}"))?;
             self.upstream = Some(url);
         }
-        for pair in &self.headers_env {
-            let (name, variable) = pair
-                .split_once('=')
-                .context("write --header-env NAME=VARIABLE")?;
-            self.headers.push(format!("{name}: ${{{variable}:-}}"));
-        }
+        self.headers = self.all_headers(&environment)?;
         // Some clients expand `~` in the name of their program, which now is an argument.
         if let Some(program) = self
             .command
@@ -134,6 +132,48 @@ impl WrapArgs {
         }
         Ok(())
     }
+
+    fn all_headers(
+        &self,
+        variable: &dyn Fn(&str) -> Option<String>,
+    ) -> anyhow::Result<Vec<String>> {
+        let mut in_variables = Vec::new();
+        for pair in &self.headers_env {
+            let (name, variable) = pair
+                .split_once('=')
+                .context("write --header-env NAME=VARIABLE")?;
+            in_variables.push(format!("{name}: ${{{variable}:-}}"));
+        }
+        Ok(if self.entry.is_given() {
+            headers::as_client_sends(&in_variables, &self.headers, variable)
+        } else {
+            [self.headers.clone(), in_variables].concat()
+        })
+    }
+}
+
+/// Checks a command line that begins with `wrap`, as far as that needs none of its variables.
+pub(super) fn check_words(words: &[String]) -> anyhow::Result<()> {
+    let args = WrapArgs::augment_args(clap::Command::new("wrap"))
+        .try_get_matches_from(words)
+        .and_then(|matches| WrapArgs::from_arg_matches(&matches))
+        // The whole error would quote arguments, which may be secrets.
+        .map_err(|error| anyhow!("{}", error.kind()))?;
+    if !args.command.is_empty() {
+        return Ok(());
+    }
+    let stand_in = "value";
+    let all = args.all_headers(&|_| Some(stand_in.to_owned()))?;
+    let all = Vec::from_iter(
+        all.iter()
+            .map(|line| format!("{}: {stand_in}", headers::name(line))),
+    );
+    let url = args
+        .upstream
+        .as_deref()
+        .unwrap_or("https://stand-in.invalid");
+    let checked = args.remote.load(url, &all).map(drop);
+    checked.map_err(|error| anyhow!(error.to_string().replace('\n', "; ")))
 }
 
 fn is_bare_script(program: &Path) -> bool {
@@ -178,7 +218,11 @@ pub fn run(mut args: WrapArgs) -> anyhow::Result<ExitCode> {
     let mut setup = setup(&args)?;
     let server = match &args.upstream {
         Some(url) => {
-            let server = args.remote.server(url, &args.headers)?;
+            let server = if args.entry.is_given() {
+                args.remote.server_of_client(url, &args.headers)?
+            } else {
+                args.remote.server(url, &args.headers)?
+            };
             let (server, browser) = args.sign_in.apply(&server)?;
             WrappedServer::Remote(server, browser)
         }
@@ -187,13 +231,6 @@ pub fn run(mut args: WrapArgs) -> anyhow::Result<ExitCode> {
     let credentials = match &server {
         WrappedServer::Remote(server, _) => given_secrets::of_transport(&server.transport, &[]),
         // The command inherits the whole environment.
-        WrappedServer::Command(_)
-            if setup.policy.uses.result_masks.is_empty()
-                && !setup.policy.uses.audits_arguments
-                && !args.entry.is_given() =>
-        {
-            Default::default()
-        }
         WrappedServer::Command(command) => {
             let variables: Vec<_> = env::vars_os()
                 .filter_map(|(name, value)| {
@@ -339,7 +376,7 @@ fn unusable(problems: &[Problem], file: &str) -> anyhow::Error {
 }
 
 /// Reads a policy's text, which is that of the `file`, and tells its warnings.
-pub(super) fn load(text: &str, file: &str) -> anyhow::Result<ir::Policy> {
+fn load(text: &str, file: &str) -> anyhow::Result<ir::Policy> {
     let loaded = policy::load(text).map_err(|problems| unusable(&problems, file))?;
     let warnings = loaded
         .remarks
@@ -368,51 +405,11 @@ pub(super) fn compile_loaded(
     Ok(policy)
 }
 
-/// The policy of `--policy`. Records call the server by the name of its file.
-fn named_policy(args: &WrapArgs, path: &Path) -> anyhow::Result<PolicyInUse> {
-    // Clients start their servers in directories that their users do not expect.
-    let absolute = std::path::absolute(path)?;
-    let text = crate::file::document(path)
-        .with_context(|| format!("cannot read the policy {}", absolute.display()))?;
-    let file = dunce::canonicalize(path)
-        .context("the policy must be a file and no pipe, because its path names its counters")?;
-    let file = file.display().to_string();
-    let policy = compile(&text, &file, &Baseline::default())?;
-    let state = args
-        .state
-        .clone()
-        .or_else(|| Some(default_states()?.join(fingerprint(&file))));
-    let state = state
-        .context("there is no home directory to count limits in: name a directory with --state")?;
-    let (arguments, dir) = (
-        args.command.get(1..).unwrap_or_default(),
-        env::current_dir().ok(),
-    );
-    let mut files = vec![absolute];
-    files.extend((!policy.limits.is_empty()).then(|| state.join("counters.json")));
-    files.extend(policy.asks_people().then(|| state.join("approvals.json")));
-    for warning in super::exposure::of_command(arguments, dir.as_deref(), &files) {
-        remark!("tollgate: warning: {warning}");
-    }
-    Ok(PolicyInUse {
-        policy,
-        state,
-        server: path
-            .file_stem()
-            .unwrap_or_default()
-            .to_string_lossy()
-            .into_owned(),
-        name_in_approvals: None,
-        origin: None,
-        later_policies: None,
-    })
-}
-
 fn setup(args: &WrapArgs) -> anyhow::Result<Setup> {
     // The same server is started from many folders.
     let address = format!("{:?}", (&args.upstream, &args.command));
     let mut used = match &args.policy {
-        Some(path) => named_policy(args, path)?,
+        Some(path) => policy_file::start(args, path)?,
         None => ProtectedServer::start(&args.entry, &fingerprint(&address))?,
     };
     let (server_identity, mut server_label) = server_identity(args);
@@ -430,6 +427,7 @@ fn setup(args: &WrapArgs) -> anyhow::Result<Setup> {
         pins: PinStore::in_directory(&used.state, &address, label),
         shared_directory: default_states(),
         later_policies: used.later_policies.take(),
+        is_protected: args.entry.is_given(),
     };
     if let Some(name) = &used.name_in_approvals {
         server_label = server_label.replacen(&used.server, name, 1);

@@ -69,6 +69,39 @@ fn charges_are_taken_together_and_refunded_within_their_bound() {
 }
 
 #[test]
+fn a_running_wrap_follows_its_policy_and_a_broken_edit_lifts_nothing() {
+    let home = Home::with(&json!({ "echo": limited(2) }));
+    let path = home.path("policy.json");
+    let secret = "correct-horse-battery";
+    let mut command = home.command(&["wrap", "-c", "policy.json"]);
+    let mut wrap = Piped::start(command.args(demo()).env("DB_PASSWORD", secret)).initialized();
+    let mut echo = || wrap.call("echo", &json!({ "message": secret }));
+    assert!(text(&echo()).contains(secret));
+
+    let mut policy = json!({ "version": "1", "default": "deny", "tools": { "echo": limited(2) } });
+    policy["tools"]["echo"]["mask"] = json!([{ "find": ["secrets"] }]);
+    fs::write(&path, policy.to_string()).unwrap();
+    assert!(text(&echo()).contains("[masked"));
+    for slip in [
+        r#"{"version": "1", "default": "allow", "tolls": {}}"#,
+        "{",
+        "",
+    ] {
+        fs::write(&path, slip).unwrap();
+        assert_eq!(denial(&echo()), Some("limit"), "{slip}");
+    }
+    fs::remove_file(&path).unwrap();
+    assert_eq!(denial(&echo()), Some("limit"));
+    fs::write(&path, r#"{"version": "1", "default": "allow"}"#).unwrap();
+    assert!(text(&echo()).contains(secret));
+    assert!(
+        wrap.finish()
+            .1
+            .contains("the last good rules stay in force")
+    );
+}
+
+#[test]
 fn calls_that_cannot_be_counted_are_denied() {
     let home = Home::with(&json!({ "echo": limited(5) }));
     fs::write(home.path("counters.json"), "{").unwrap();

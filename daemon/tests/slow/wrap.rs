@@ -84,3 +84,42 @@ fn a_reader_that_pauses_after_the_end_of_the_input_gets_every_result() {
         },
     );
 }
+
+/// The kernel times a connection's silence, so no clock can be advanced here.
+#[cfg(target_os = "linux")]
+#[test]
+fn a_call_outlasts_a_network_that_is_away_for_longer_than_a_replica_may_be() {
+    use socket2::{SockFilter, SockRef};
+    use std::{net::TcpStream, sync::Mutex};
+    use support::legacy_server::{Server, ordinary};
+
+    /// The filter `ret #0` drops each packet before TCP could acknowledge it.
+    const DROP_ALL: SockFilter = SockFilter::new(6, 0, 0, 0);
+    static CONNECTIONS: Mutex<Vec<TcpStream>> = Mutex::new(Vec::new());
+    let note = |tcp: TcpStream| {
+        CONNECTIONS.lock().unwrap().push(tcp.try_clone().unwrap());
+        tcp
+    };
+    let (returned, is_back) = std::sync::mpsc::channel();
+    let server = Server::start_on(note, move |request| {
+        if request.message["method"] == "tools/call" {
+            let connections = CONNECTIONS.lock().unwrap();
+            let sockets = || connections.iter().map(SockRef::from);
+            sockets().for_each(|socket| socket.attach_filter(&[DROP_ALL]).unwrap());
+            std::thread::sleep(Duration::from_secs(25));
+            sockets().for_each(|socket| socket.detach_filter().unwrap());
+            returned.send(()).unwrap();
+        }
+        ordinary(request)
+    });
+    let home = Home::with(&json!({ "echo": {} }));
+    let mut wrap = home.wrap(&["--upstream", &server.url()]).initialized();
+    let params = json!({ "name": "echo" });
+    wrap.send(json!({ "jsonrpc": "2.0", "id": 1, "method": "tools/call", "params": params }));
+    is_back
+        .recv_timeout(Duration::from_secs(25) + PATIENCE)
+        .unwrap();
+    let reply = wrap.receive();
+    assert_eq!(reply["result"]["content"][0]["text"], "done", "{reply}");
+    assert!(wrap.request("ping", &json!({}))["result"].is_object());
+}

@@ -6,7 +6,10 @@ use std::path::PathBuf;
 use support::{
     legacy_server::{Server, ordinary},
     program,
-    setups::remote::{Setup, tollgate_with},
+    setups::{
+        protect::{Laptop, SHOP},
+        remote::{Setup, tollgate_with},
+    },
 };
 use tempfile::TempDir;
 
@@ -136,5 +139,36 @@ fn a_server_that_wants_a_client_certificate_gets_it_or_says_so() {
             .arg(key);
         let said = String::from_utf8(tools.output().unwrap().stderr).unwrap();
         assert!(said.contains(sentence), "{said}");
+    }
+}
+
+#[test]
+fn a_protected_url_trusts_the_authorities_of_its_client_beside_the_usual_ones() {
+    let [own, other] = ["own", "other"].map(|name| Pair::self_signed(name, &[LOCALHOST]));
+    let entry = json!({ "type": "http", "url": own.serve(None)["url"] });
+    let laptop = Laptop::of(SHOP, &json!({ "demo": entry }));
+    laptop.protect("--yes").unwrap();
+    let mut entry = laptop.json(SHOP)["mcpServers"]["demo"].take();
+    for (variables, part) in [
+        (json!({ "NODE_EXTRA_CA_CERTS": own.cert }), "serverInfo"),
+        (json!({ "CODEX_CA_CERTIFICATE": own.cert }), "serverInfo"),
+        (
+            json!({ "NODE_EXTRA_CA_CERTS": other.cert }),
+            "is not trusted",
+        ),
+        (
+            json!({ "NODE_EXTRA_CA_CERTS": other.cert, "SSL_CERT_FILE": own.cert }),
+            "serverInfo",
+        ),
+        (
+            json!({ "NODE_EXTRA_CA_CERTS": "gone.pem", "SSL_CERT_FILE": own.cert }),
+            "serverInfo",
+        ),
+    ] {
+        entry["env"] = variables;
+        let reply = laptop
+            .start_entry("home/shop", &entry)
+            .request("initialize", &json!({}));
+        assert!(reply.to_string().contains(part), "{entry}: {reply}");
     }
 }

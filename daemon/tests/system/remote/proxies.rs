@@ -8,7 +8,10 @@ use std::{
 };
 use support::{
     legacy_server::{Server, ordinary},
-    setups::remote::{PASSWORD, Setup, Way},
+    setups::{
+        protect::{Laptop, SHOP},
+        remote::{PASSWORD, Setup, Way},
+    },
     *,
 };
 use tempfile::TempDir;
@@ -177,4 +180,21 @@ fn spans_take_the_proxy_that_is_named() {
     gate.client("s", &token).call("echo", json!({}));
     eventually("the spans arrive", || !collector.so_far().is_empty());
     assert!(proxy.log().contains("/v1/traces"), "{}", proxy.log());
+}
+
+#[test]
+fn a_protected_url_follows_the_proxy_that_its_client_names_at_its_start() {
+    let proxy = Tinyproxy::start("");
+    let server = Server::start(ordinary);
+    let entry = json!({ "type": "http", "url": elsewhere(server.address.port()) });
+    let laptop = Laptop::of(SHOP, &json!({ "demo": entry }));
+    laptop.protect("--yes --include demo").unwrap();
+    let mut entry = laptop.json(SHOP)["mcpServers"]["demo"].take();
+    for except in ["", "0.0.0.0"] {
+        entry["env"] = json!({ "HTTP_PROXY": proxy.address, "NO_PROXY": except });
+        laptop.start_entry("home/shop", &entry).initialized();
+    }
+    let hellos = server.requests(|request| request.message["method"] == "initialize");
+    let proxied = hellos.iter().map(|request| request.header("via").is_some());
+    assert_eq!(Vec::from_iter(proxied), [true, false]);
 }

@@ -45,6 +45,8 @@ pub struct HttpTarget {
     pub observed: Arc<Observed>,
     /// How long a message waits while no connection can be opened, for a server that restarts.
     pub restart_wait: Duration,
+    /// Whether it also waits for a server that has never answered.
+    pub waits_for_start: bool,
     /// The host and port of the URL, which are the `Host` header unless `headers` has one.
     pub host: String,
     /// Set in a copy whose requests belong to one address.
@@ -78,6 +80,7 @@ pub enum HttpTransport {
 /// What a server's replies have shown. It is no part of the configuration.
 #[derive(Debug, Default)]
 pub struct Observed {
+    pub has_answered: AtomicBool,
     /// Where it has replied, after redirects that hold for everybody.
     pub path: OnceLock<Uri>,
     /// It has redirected from there too, so each request begins at the configured URL.
@@ -108,6 +111,10 @@ pub struct PoolKey {
     pub host: String,
     pub port: u16,
     pub files: ClientTls,
+    /// PEM files with certificates that are trusted beside those of `files`, also at a proxy.
+    pub extra_ca_files: Vec<PathBuf>,
+    /// How long the peer may acknowledge nothing, if that is longer than usual.
+    pub silence_max: Option<Duration>,
     pub proxy: Option<Arc<Proxy>>,
     /// With `proxy: env`, these decide the way to the other hosts that its metadata name.
     pub proxy_variables: Option<Arc<ProxyVariables>>,
@@ -197,6 +204,7 @@ impl HttpTarget {
             path: path.parse().unwrap_or_else(|_| Uri::from_static("/")),
             observed: Arc::default(),
             restart_wait: Duration::ZERO,
+            waits_for_start: true,
             host: authority.to_string(),
             url,
         })

@@ -51,6 +51,8 @@ const REQUESTS_MAX: usize = 1_024;
 const NEVER: Duration = Duration::from_secs(365 * 24 * 3_600);
 /// How long a message waits for a server that cannot be reached. Most clients give up after a minute.
 const RESTART_WAIT: Duration = Duration::from_secs(45);
+/// How long a connection outlasts a network that is away. A laptop has no other way to its server.
+const SILENCE_MAX: Duration = Duration::from_secs(5 * 60);
 /// How often the tables are swept where there are no HTTP connections to look after.
 const COMMAND_SWEEP: Duration = Duration::from_secs(60);
 /// The key of the one grant. No request shows a token.
@@ -97,8 +99,10 @@ pub fn command_bounds() -> Bounds {
 
 impl Gateway {
     pub fn new(upstream: Upstream<'_>, setup: Setup) -> Self {
+        let is_protected = setup.rules.as_ref().is_some_and(|rules| rules.is_protected);
         let mut client = SoleClient {
             passes_any_method: setup.extra_methods.is_none(),
+            passes_any_notification: is_protected,
             state_directory: setup.state_directory.clone(),
             placeholder_key: setup
                 .rules
@@ -114,10 +118,12 @@ impl Gateway {
             }
             Upstream::Remote(target, browser) => {
                 client.sign_in = SharedSignIn::new(browser);
-                let target = HttpTarget {
+                let mut target = HttpTarget {
                     restart_wait: RESTART_WAIT,
+                    waits_for_start: !is_protected,
                     ..target.clone()
                 };
+                Arc::make_mut(&mut target.pool).silence_max = Some(SILENCE_MAX);
                 (Transport::Http(target.into()), bounds(), SWEEP)
             }
         };

@@ -68,6 +68,9 @@ pub struct RuleSetup {
     pub shared_directory: Option<PathBuf>,
     /// `None`: the policy stays as it is.
     pub later_policies: Option<PolicySource>,
+    /// `protect` has put it before a server that its client used directly. The client's own
+    /// notifications then pass, and a server that does not run is reported at once.
+    pub is_protected: bool,
 }
 
 /// The file with the key of placeholders, in the shared directory.

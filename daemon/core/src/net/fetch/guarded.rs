@@ -260,6 +260,7 @@ impl Fetcher {
                 Some(variables) => variables.proxy_for(&address),
                 None => self.pool.proxy.clone(),
             },
+            extra_ca_files: self.pool.extra_ca_files.clone(),
             unused_proxy: self.pool.unused_proxy,
             zone: Some(self.zone),
             ..address

@@ -19,6 +19,7 @@ use std::{
     collections::{HashMap, VecDeque},
     io,
     net::SocketAddr,
+    path::PathBuf,
     sync::Arc,
     time::Duration,
 };
@@ -39,12 +40,10 @@ const ADDRESSES_MAX: usize = 16;
 const NO_ADDRESS: &str = "the name has no address";
 /// A peer that acknowledges nothing for this long is given up. Its kernel acknowledges whatever its
 /// program does, so this does not limit a slow tool.
-pub(super) const SILENCE_MAX: Duration = Duration::from_secs(20);
-/// A quiet connection is probed so that its last probe fails after [`SILENCE_MAX`].
-const KEEPALIVE: TcpKeepalive = TcpKeepalive::new()
-    .with_time(Duration::from_secs(10))
-    .with_interval(Duration::from_secs(2))
-    .with_retries(5);
+const SILENCE_MAX: Duration = Duration::from_secs(20);
+/// A connection that has been quiet for this long is probed, until its peer is given up.
+const KEEPALIVE_IDLE: Duration = Duration::from_secs(10);
+const KEEPALIVE_PROBES: u32 = 5;
 
 type Stream = Box<dyn ByteStream>;
 
@@ -57,9 +56,15 @@ pub struct Destinations<'a> {
     pub patience: Option<Duration>,
 }
 
+#[derive(PartialEq, Eq, Hash)]
+struct TlsSources {
+    files: ClientTls,
+    extra_ca_files: Vec<PathBuf>,
+}
+
 /// TLS configurations by their files, and when each was read.
 #[derive(Default)]
-pub(super) struct Connector(RefCell<HashMap<ClientTls, (Instant, Arc<ClientConfig>)>>);
+pub(super) struct Connector(RefCell<HashMap<TlsSources, (Instant, Arc<ClientConfig>)>>);
 
 impl Connector {
     /// Also returns the one of the `destinations` that has answered.
@@ -85,11 +90,19 @@ impl Connector {
         reached: &mut Option<SocketAddr>,
         bounds: &Bounds,
     ) -> Result<Stream, HttpError> {
+        let silence_max = to.silence_max.unwrap_or(SILENCE_MAX);
+        let sources = |files| TlsSources {
+            files,
+            extra_ca_files: to.extra_ca_files.clone(),
+        };
         let mut stream = match &to.proxy {
-            None if destinations.addresses.is_empty() => tcp(&to.host, to.port, to.zone).await?,
+            None if destinations.addresses.is_empty() => {
+                tcp(&to.host, to.port, to.zone, silence_max).await?
+            }
             None => {
                 let patience = destinations.patience.unwrap_or(bounds.connect_timeout);
-                let connected = timeout(patience, one_of(destinations.addresses.into())).await;
+                let connected =
+                    timeout(patience, one_of(destinations.addresses.into(), silence_max)).await;
                 let (stream, address) = connected.map_err(|_| late())??;
                 *reached = Some(address);
                 stream
@@ -103,11 +116,12 @@ impl Connector {
                     admitted(found.collect(), to.zone)?;
                 }
                 let reaching = async {
-                    let stream = tcp(&proxy.host, proxy.port, None).await?;
-                    match proxy.tls {
-                        true => self.tls(stream, &proxy.host, &ClientTls::default()).await,
-                        false => Ok(stream),
+                    let stream = tcp(&proxy.host, proxy.port, None, silence_max).await?;
+                    if !proxy.tls {
+                        return Ok(stream);
                     }
+                    self.tls(stream, &proxy.host, sources(ClientTls::default()))
+                        .await
                 };
                 reaching.await.map_err(|error| {
                     let hint = match error.kind {
@@ -127,20 +141,20 @@ impl Connector {
         if to.proxy.is_some() {
             proxy::tunnel(&mut stream, to, bounds).await?;
         }
-        self.tls(stream, &to.host, &to.files).await
+        self.tls(stream, &to.host, sources(to.files.clone())).await
     }
 
     async fn tls(
         &self,
         stream: Stream,
         host: &str,
-        files: &ClientTls,
+        sources: TlsSources,
     ) -> Result<Stream, HttpError> {
         let forbidden = |why: String| HttpError::unsent(HttpErrorKind::Forbidden, why);
         let name =
             ServerName::try_from(host.to_owned()).map_err(|why| forbidden(why.to_string()))?;
         let config = self
-            .tls_config(files)
+            .tls_config(sources)
             .map_err(|why| forbidden(format!("{why:#}")))?;
         match TlsConnector::from(config).connect(name, stream).await {
             Ok(stream) => Ok(Box::new(stream)),
@@ -155,14 +169,14 @@ impl Connector {
         }
     }
 
-    fn tls_config(&self, files: &ClientTls) -> anyhow::Result<Arc<ClientConfig>> {
+    fn tls_config(&self, sources: TlsSources) -> anyhow::Result<Arc<ClientConfig>> {
         let mut configs = self.0.borrow_mut();
         configs.retain(|_, (read, _)| clock::since(*read) < FILES_LIFE);
-        if let Some((_, config)) = configs.get(files) {
+        if let Some((_, config)) = configs.get(&sources) {
             return Ok(config.clone());
         }
-        let config = tls::client::config(files)?;
-        configs.insert(files.clone(), (clock::tokio_instant(), config.clone()));
+        let config = tls::client::config_trusting(&sources.files, &sources.extra_ca_files)?;
+        configs.insert(sources, (clock::tokio_instant(), config.clone()));
         Ok(config)
     }
 }
@@ -237,20 +251,32 @@ fn admitted(addresses: Vec<SocketAddr>, zone: Option<Zone>) -> Result<Vec<Socket
 }
 
 /// The addresses that were judged are those that are connected to.
-async fn tcp(host: &str, port: u16, zone: Option<Zone>) -> Result<Stream, HttpError> {
-    let (stream, _) = one_of(resolve(host, port, zone).await?).await?;
+async fn tcp(
+    host: &str,
+    port: u16,
+    zone: Option<Zone>,
+    silence_max: Duration,
+) -> Result<Stream, HttpError> {
+    let (stream, _) = one_of(resolve(host, port, zone).await?, silence_max).await?;
     Ok(stream)
 }
 
-async fn one_of(addresses: Vec<SocketAddr>) -> Result<(Stream, SocketAddr), HttpError> {
+async fn one_of(
+    addresses: Vec<SocketAddr>,
+    silence_max: Duration,
+) -> Result<(Stream, SocketAddr), HttpError> {
     let connect = |address| async move {
         if let Some(stream) = simulated::dial(address).await {
             return Ok((Box::new(stream?) as Stream, address));
         }
         let tcp = TcpStream::connect(address).await?;
         let _ = tcp.set_nodelay(true);
-        let _ = SockRef::from(&tcp).set_tcp_keepalive(&KEEPALIVE);
-        let _ = sockets::limit_unacknowledged((&tcp).into(), SILENCE_MAX);
+        let keepalive = TcpKeepalive::new()
+            .with_time(KEEPALIVE_IDLE)
+            .with_interval(silence_max.saturating_sub(KEEPALIVE_IDLE) / KEEPALIVE_PROBES)
+            .with_retries(KEEPALIVE_PROBES);
+        let _ = SockRef::from(&tcp).set_tcp_keepalive(&keepalive);
+        let _ = sockets::limit_unacknowledged((&tcp).into(), silence_max);
         Ok((Box::new(tcp) as Stream, address))
     };
     race(addresses, connect)

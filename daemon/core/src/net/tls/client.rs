@@ -14,15 +14,26 @@ use rustls::{
     pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime, pem::PemObject},
     sign::{CertifiedKey, SingleCertAndKey},
 };
-use std::{io, sync::Arc};
+use std::{io, path::PathBuf, sync::Arc};
 use webpki::EndEntityCert;
 
 /// Reads the files and makes a configuration for HTTP/1.1.
 pub fn config(files: &ClientTls) -> anyhow::Result<Arc<ClientConfig>> {
-    let trusted = match &files.ca_file {
+    config_trusting(files, &[])
+}
+
+/// As [`config`], and also trusts the certificates in these files.
+pub(crate) fn config_trusting(
+    files: &ClientTls,
+    extra_ca_files: &[PathBuf],
+) -> anyhow::Result<Arc<ClientConfig>> {
+    let mut trusted = match &files.ca_file {
         Some(file) => certificates(file)?,
         None => rustls_native_certs::load_native_certs().certs,
     };
+    for file in extra_ca_files {
+        trusted.extend(certificates(file)?);
+    }
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(trusted.iter().cloned());
     let provider = Arc::new(default_provider());

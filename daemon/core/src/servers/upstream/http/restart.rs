@@ -8,7 +8,7 @@ use crate::{
 use bytes::Bytes;
 use http::Method;
 use proto::http1::FieldName;
-use std::time::Duration;
+use std::{sync::atomic::Ordering::Relaxed, time::Duration};
 use tokio::time::sleep;
 
 const RECONNECT_PAUSE: Duration = Duration::from_millis(500);
@@ -20,7 +20,16 @@ pub(super) async fn outlast(
     body: Option<&Bytes>,
     sent: &mut bool,
 ) -> Attempt {
-    let wait = sending.target.restart_wait;
+    let target = sending.target;
+    // A server's first reply always comes this way, because its path is not known before.
+    let has_answered = target
+        .observed
+        .has_answered
+        .fetch_or(attempt.is_ok(), Relaxed);
+    if !has_answered && !target.waits_for_start {
+        return attempt;
+    }
+    let wait = target.restart_wait;
     let request = &sending.request;
     let (Err(error), Some(body)) = (&attempt, body) else {
         return attempt;
