@@ -10,7 +10,7 @@ use super::{
     quorum,
 };
 use crate::{
-    limiter::{Filter, LimitState, Limiter},
+    limiter::{Filter, LimitState, Limiter, StoredCount},
     view::View,
 };
 use ::cluster::{handle::Handle, wire::SPENT_RULES};
@@ -403,6 +403,24 @@ fn joined(
         lost: show(row.lost),
         holders: holders.collect(),
         ..known
+    }
+}
+
+/// A counter in the state directory of a `wrap`.
+pub(crate) fn stored_counter(count: &StoredCount, limit: &Limit) -> Counter {
+    let max = Some(limit.max).filter(|_| !limit.counts_only);
+    Counter {
+        limit: limit.label.to_string(),
+        counter: format!("{:032x}", count.key.0),
+        identity: format!("{:032x}", limit.identity.0),
+        scope: limit.scope.as_str().to_owned(),
+        window: window_name(limit.kind),
+        ends_ms: Some(count.ends_in_ms),
+        used: limit.scale.show(count.used),
+        max: max.map_or_else(|| "unlimited".to_owned(), |max| limit.scale.show(max)),
+        used_permille: max.map_or(0, |max| permille(count.used.into(), max)),
+        lost: "0".to_owned(),
+        ..Counter::default()
     }
 }
 

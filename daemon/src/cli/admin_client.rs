@@ -167,6 +167,11 @@ impl Gateway {
             || !matches!(self.url.remote(false), Ok(None))
     }
 
+    /// Whether there is no gateway to ask, so that a command reads the state of `protect`.
+    pub(super) fn reads_protected(&self) -> bool {
+        !self.is_named() && super::nearby::reads_protected()
+    }
+
     pub(super) fn is_remote(&self) -> anyhow::Result<bool> {
         Ok(self.address()?.0.is_some())
     }

@@ -15,7 +15,7 @@ use reader::Reader;
 use std::{io, path::PathBuf, process::ExitCode, thread::sleep, time::Duration};
 
 pub const EXAMPLES: &str =
-    "Asks all nodes of a running gateway; files, --state and --wrap need none. Names may have a *.
+    "Asks all nodes of a gateway, or without one reads the trails of your protected servers. Names may have a *.
 Times are local: 15m, 1h, 7d, today, yesterday, 09:30, 2031-03-01, or RFC 3339.
 Exits with 1 if records of that time are missing.
 

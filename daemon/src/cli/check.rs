@@ -8,11 +8,16 @@ mod every_key;
 mod findings;
 mod folder;
 mod live;
+mod protected;
 mod trial;
 
 use self::cluster::ClusterResources;
 use self::findings::Findings;
-use super::schema::{self, SchemaFile};
+use super::{
+    import::overview::RuleFile,
+    schema::{self, SchemaFile},
+    status::Gateway,
+};
 use crate::{
     bounds::Bounds,
     config::{self, FileProblem, PolicyDocument, given_secrets},
@@ -52,7 +57,7 @@ In a team's CI, without secrets or a gateway:
 )]
 pub struct CheckArgs {
     /// Configuration and policy files, or a folder for `apply`; a file's keys show which one it is
-    /// [default: tollgate.yaml, or that of your running gateway]
+    /// [default: tollgate.yaml, that of your running gateway, or else the rules of `protect`]
     #[arg(value_name = "FILE")]
     files: Vec<PathBuf>,
     /// A configuration, as other commands name it; with a folder, that of the gateway which the
@@ -81,6 +86,11 @@ pub struct CheckArgs {
 }
 
 impl CheckArgs {
+    /// Whether more is asked than that the files can be used.
+    fn asks_more(&self) -> bool {
+        self.trial.names_request() || self.against.is_some() || self.live
+    }
+
     /// Whether the files are judged alone, without what the machine of their gateway has.
     fn is_review(&self) -> bool {
         self.strict || self.trial.expect.is_some()
@@ -88,6 +98,7 @@ impl CheckArgs {
 }
 
 /// What a file or a folder without errors has.
+#[derive(Default)]
 struct Checked {
     policies: Vec<Arc<PolicyDocument>>,
     /// A policy's file has none.
@@ -112,7 +123,13 @@ pub fn run(mut args: CheckArgs) -> anyhow::Result<ExitCode> {
     if !args.files.iter().any(|path| path.is_dir()) {
         args.files.extend(args.config.take());
     }
-    if args.files.is_empty() {
+    if args.files.is_empty() && !args.asks_more() && Gateway::configured(None).reads_protected() {
+        args.files
+            .extend(RuleFile::all()?.into_iter().map(|file| file.path));
+        if args.files.is_empty() {
+            remark!("There are no files of rules yet, so the default baseline applies.");
+        }
+    } else if args.files.is_empty() {
         let here = PathBuf::from(super::DEFAULT_CONFIG);
         let found = if here.exists() {
             Some(here)
@@ -215,6 +232,9 @@ fn read(
         return folder::read(out, path, args.config.as_deref(), summarise);
     }
     let text = file::document(path).with_context(|| format!("{}", path.display()))?;
+    if let Some(file) = RuleFile::at(path) {
+        return protected::read(out, &file, &text, args, summarise);
+    }
     let kind = match doc::read(&text) {
         _ if dialect::is_unindented(&text) => Document::Policy,
         Ok(document) if document.root.value == Value::Null => {
@@ -252,12 +272,7 @@ fn read(
             }
             Ok(checked)
         }
-        Document::Policy => Ok(
-            read_policy(out, path, &text, summarise).map(|policy| Checked {
-                policies: vec![Arc::new(policy)],
-                served: None,
-            }),
-        ),
+        Document::Policy => Ok(report_policy(out, path, dialect::load(&text), summarise)),
         Document::Grants => bail!(
             "{}: a list; if these are grants, check the configuration that names them in `grants_files`",
             path.display()
@@ -403,14 +418,14 @@ fn what_is_shared(view: &View) -> Option<String> {
     ))
 }
 
-fn read_policy(
+fn report_policy(
     out: &mut Findings,
     path: &Path,
-    text: &str,
+    loaded: Result<dialect::Loaded, Vec<Problem>>,
     summarise: bool,
-) -> Option<PolicyDocument> {
+) -> Option<Checked> {
     let sessions = u32::try_from(Bounds::default().session_limit_factor).unwrap_or(u32::MAX);
-    let report = report::check(text, sessions);
+    let report = report::check_loaded(loaded, sessions);
     print_in_file(out, path, report.problems);
     let (summary, loaded) = report.summary.zip(report.loaded)?;
     let file = path.display().to_string();
@@ -423,7 +438,10 @@ fn read_policy(
             }
         }
     }
-    Some(PolicyDocument::new(String::new(), file, loaded))
+    Some(Checked {
+        policies: vec![Arc::new(PolicyDocument::new(String::new(), file, loaded))],
+        served: None,
+    })
 }
 
 /// Prints what has changed, and counts the changes that may allow more.

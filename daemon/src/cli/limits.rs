@@ -1,6 +1,6 @@
 //! `tollgate limits`
 
-use super::{status::Gateway, table::table};
+use super::{import::overview, status::Gateway, table::table};
 use crate::admin::ClientError;
 use anyhow::bail;
 use proto::{
@@ -12,6 +12,14 @@ use proto::{
 };
 use serde::{Deserialize, Serialize};
 use std::process::ExitCode;
+
+#[rustfmt::skip]
+const HEADING: [&str; 11] = [
+    "LIMIT", "SCOPE", "KEY", "WINDOW", "USED", "MAX", "SHARE", "ENDS IN",
+    "LOST", "LEASED TO", "COUNTER",
+];
+/// The columns after these mean something only in a gateway.
+const LOCAL_COLUMNS: usize = 8;
 
 /// Arguments of `tollgate limits`.
 #[derive(Debug, clap::Args)]
@@ -90,7 +98,12 @@ pub fn run(args: LimitsArgs) -> anyhow::Result<ExitCode> {
         let is_filtered = filter.is_some();
         let (filter, pattern) = super::filter::split(filter);
         let query = GetLimits { filter, top };
-        let mut limits = gateway.call(&query)?;
+        let is_local = gateway.reads_protected();
+        let mut limits = if is_local {
+            overview::limits(&query)?
+        } else {
+            gateway.call(&query)?
+        };
         if let (Some(text), None) = (&query.filter, &pattern) {
             leave_out_longer_ids(gateway, &mut limits, text)?;
         }
@@ -112,6 +125,8 @@ pub fn run(args: LimitsArgs) -> anyhow::Result<ExitCode> {
         gateway.print(&limits, |limits| {
             if is_unmatched {
                 "no counters in use match this filter\n".into()
+            } else if is_local {
+                text_with(limits, LOCAL_COLUMNS)
             } else {
                 text(limits)
             }
@@ -332,6 +347,10 @@ pub(super) fn lost_text(lost: &LostQuota) -> String {
 }
 
 fn text(limits: &Limits) -> String {
+    text_with(limits, HEADING.len())
+}
+
+fn text_with(limits: &Limits, columns: usize) -> String {
     let mut out = String::new();
     if let Some(problem) = &limits.problem {
         out += &format!("NO QUOTA CAN BE LEASED: {problem}; see `tollgate cluster status`\n");
@@ -349,7 +368,7 @@ fn text(limits: &Limits) -> String {
             (true, Some(_)) => "no counters: nothing was charged since\n",
         };
     } else {
-        out += &counters_text(limits);
+        out += &counters_text(limits, columns);
     }
     if let Some(why) = &limits.incomplete {
         out += &format!("{why}\n");
@@ -357,7 +376,7 @@ fn text(limits: &Limits) -> String {
     out
 }
 
-fn counters_text(limits: &Limits) -> String {
+fn counters_text(limits: &Limits, columns: usize) -> String {
     let row = |counter: &Counter| {
         vec![
             match counter.limit.is_empty() {
@@ -385,20 +404,11 @@ fn counters_text(limits: &Limits) -> String {
             counter.counter.clone(),
         ]
     };
-    let heading = [
-        "LIMIT",
-        "SCOPE",
-        "KEY",
-        "WINDOW",
-        "USED",
-        "MAX",
-        "SHARE",
-        "ENDS IN",
-        "LOST",
-        "LEASED TO",
-        "COUNTER",
-    ];
-    let mut out = table(&heading, &[4, 5, 6, 7, 8], limits.counters.iter().map(row));
+    let rows = limits
+        .counters
+        .iter()
+        .map(|own| row(own).into_iter().take(columns));
+    let mut out = table(&HEADING[..columns], &[4, 5, 6, 7, 8], rows);
     let shown = limits.counters.len();
     if limits.total > shown {
         out += &format!("{shown} of {} counters\n", limits.total);

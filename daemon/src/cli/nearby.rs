@@ -1,8 +1,8 @@
-//! Which gateway a command means when it names none.
+//! Which gateway a command means when it names none, or whether it means the protected servers.
 
-use super::DEFAULT_CONFIG;
+use super::{DEFAULT_CONFIG, import::overview, service};
 use crate::{
-    admin::running::{self, GatewayNote},
+    admin::running::{self, GatewayNote, Starting},
     config,
 };
 use anyhow::anyhow;
@@ -11,6 +11,29 @@ use std::{
     path::{Path, PathBuf},
     sync::OnceLock,
 };
+
+/// Whether the state of `protect` answers in the place of a gateway. This is decided, and said,
+/// once for all that a command reads.
+pub(super) fn reads_protected() -> bool {
+    static CHOSEN: OnceLock<bool> = OnceLock::new();
+    *CHOSEN.get_or_init(|| {
+        let is_chosen = !crate::sys::HAS_GATEWAY || overview::is_in_use() && !expects_gateway();
+        if is_chosen {
+            remark!("No gateway is configured or running. Using the state of `tollgate protect`.");
+        }
+        is_chosen
+    })
+}
+
+/// Whether a gateway runs or should run. One that was killed has left its socket.
+fn expects_gateway() -> bool {
+    let default = config::default_admin_socket();
+    Path::new(DEFAULT_CONFIG).exists()
+        || default.exists()
+        || service::is_installed()
+        || Starting::wait(&default)
+        || !running::elsewhere().is_empty()
+}
 
 /// The admin socket. It is chosen once, so that all requests of a command go to the same gateway.
 pub(super) fn socket() -> anyhow::Result<PathBuf> {

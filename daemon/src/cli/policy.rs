@@ -65,6 +65,7 @@ pub fn run(args: PolicyArgs) -> anyhow::Result<ExitCode> {
         Command::History(args) => history::history(&args),
         Command::Rollback(args) => history::rollback(&args),
         Command::Delete(args) => resources::delete(Kind::Policy, &args),
+        Command::List(args) if args.gateway.reads_protected() => args.print_protected(Kind::Policy),
         Command::List(args) => resources::list(Kind::Policy, &args),
         Command::Show(args) => resources::show(Kind::Policy, &args),
     }

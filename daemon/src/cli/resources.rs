@@ -1,6 +1,7 @@
 //! What grants, policies and servers of the cluster have in common on the command line.
 
 use super::{
+    import::overview,
     status::{Gateway, print_json},
     table::{plain, table},
 };
@@ -12,6 +13,7 @@ use proto::{
     admin::policies::Compared,
     admin::stop::Confirmed,
     control::Kind,
+    printable,
 };
 use std::{io, path::Path, process::ExitCode};
 
@@ -58,6 +60,26 @@ pub(super) struct Delete {
 }
 
 impl List {
+    /// Lists the protected servers or their policies, which have neither versions nor authors.
+    pub(super) fn print_protected(&self, kind: Kind) -> anyhow::Result<ExitCode> {
+        let mut all = overview::resources(kind)?;
+        all.resources
+            .retain(|own| super::filter::matches(self.filter.as_deref(), [&*own.name]));
+        self.gateway.print(&all, |all| {
+            let rows = all
+                .resources
+                .iter()
+                .map(|own| [&own.name, &own.state, &own.summary]);
+            let problems = all.resources.iter().flat_map(|own| {
+                own.why
+                    .iter()
+                    .map(move |why| format!("\n{}: {}\n", plain(&own.name), printable::lines(why)))
+            });
+            table(&["NAME", "STATE", "WHAT"], &[], rows) + &String::from_iter(problems)
+        })?;
+        Ok(ExitCode::SUCCESS)
+    }
+
     pub(super) fn ask(&self, kind: Kind) -> anyhow::Result<Resources> {
         let mut reply = self.gateway.call(&api::List { kind })?;
         reply

@@ -107,6 +107,7 @@ pub fn run(args: ServerArgs) -> anyhow::Result<ExitCode> {
     match args.command {
         Command::Put(args) => put(&args),
         Command::Delete(args) => resources::delete(Kind::Server, &args),
+        Command::List(args) if args.gateway.reads_protected() => args.print_protected(Kind::Server),
         Command::List(args) => list(&args),
         Command::Show(args) => show(&args),
         Command::Test(args) => test(&args),

@@ -86,6 +86,10 @@ const NATIVE: ServiceManager = if crate::sys::HAS_LAUNCHD {
     ServiceManager::Systemd
 };
 
+pub(super) fn is_installed() -> bool {
+    std::env::home_dir().is_some_and(|home| NATIVE.definition_path(&home).exists())
+}
+
 /// Whether the user's service is installed for this configuration.
 pub(super) fn runs_config(config: &Path) -> bool {
     let is_installed = || {

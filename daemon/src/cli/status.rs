@@ -3,6 +3,7 @@
 pub use super::admin_client::Gateway;
 pub(super) use super::admin_client::{print, print_json};
 use super::{
+    import::overview,
     limits::{lost_text, used_up_text},
     server::health::{self, WithHealth},
     table::{plain, table},
@@ -26,10 +27,21 @@ pub struct StatusArgs {
     /// Show servers, policies and grants that are in force
     #[arg(long, visible_alias = "all")]
     view: bool,
+    /// Show your protected servers, even if there is a gateway
+    #[arg(long, conflicts_with_all = ["socket", "config", "admin_url", "view"])]
+    wrap: bool,
 }
 
 /// Runs `tollgate status`: 1 when the gateway is not ready, or rejected its last reload.
 pub fn run(args: StatusArgs) -> anyhow::Result<ExitCode> {
+    if args.wrap || args.gateway.reads_protected() {
+        let status = overview::Protection::read()?;
+        args.gateway.print(&status, overview::Protection::text)?;
+        return Ok(ExitCode::from(u8::from(!status.is_fine())));
+    }
+    if !args.gateway.is_named() && overview::is_in_use() {
+        remark!("This is about a gateway. For your protected servers, add --wrap.");
+    }
     if args.view {
         args.gateway.show(&GetView {}, |view| {
             let mut view = view.clone();
@@ -386,6 +398,7 @@ mod tests {
         let error = run(StatusArgs {
             gateway,
             view: false,
+            wrap: false,
         })
         .unwrap_err();
         assert!(

@@ -8,6 +8,7 @@ use clap::ArgMatches;
 pub(super) const WITHOUT_GATEWAY: &[&str] = &[
     "protect", "wrap", "connect", "login", "logout", "check", "tools", "policy draft", "approvals", "audit", "dashboard",
     "marks", "server diff", "server accept", "server settle", "server settled", "completions", "manual", "schema",
+    "status", "server list", "policy list", "limits show", "limits top",
 ];
 
 pub(super) fn ensure_runs_without_gateway(matches: &ArgMatches) -> anyhow::Result<()> {
@@ -41,8 +42,8 @@ mod tests {
         assert_eq!(refusal("tollgate policy draft -- server"), None);
         assert_eq!(refusal("tollgate marks clear --wrap"), None);
         assert_eq!(
-            refusal("tollgate policy list").unwrap(),
-            "`tollgate policy list` needs Linux or WSL"
+            refusal("tollgate grant list").unwrap(),
+            "`tollgate grant list` needs Linux or WSL"
         );
     }
 

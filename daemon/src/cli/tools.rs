@@ -1,7 +1,7 @@
 //! `tollgate tools`
 
 use super::DEFAULT_CONFIG;
-use super::{login, remote::RemoteArgs, status::Gateway, table::table, unusable};
+use super::{import::overview, login, remote::RemoteArgs, status::Gateway, table::table, unusable};
 use crate::{
     admin::ClientError,
     bounds::Bounds,
@@ -11,10 +11,10 @@ use crate::{
 };
 use anyhow::{Context as _, anyhow};
 use proto::{
-    admin::servers::GetTools,
+    admin::servers::{GetTools, Tool},
     grant::is_token_shaped,
     id::ServerName,
-    policy::Posture,
+    policy::{Posture, outlook::ServerOutlook},
     schema::{Schema, Types},
 };
 use serde_json::Value;
@@ -33,7 +33,7 @@ const SEE_ENFORCED: &str = "`tollgate tools SERVER` shows the risks that it enfo
 /// The server whose tools are wanted.
 #[derive(Debug, clap::Args)]
 pub struct ToolsArgs {
-    /// A server of the configuration or of the running gateway, or a URL
+    /// A protected server, one of the configuration or of the running gateway, or a URL
     #[arg(value_name = "SERVER|URL", required_unless_present = "command")]
     server: Option<String>,
     /// The configuration that has SERVER, or whose gateway has it [default: tollgate.yaml]
@@ -76,16 +76,22 @@ enum ListSource {
     BesideGateway(PathBuf),
     /// A gateway's URL shows definitions with prefixes and overrides, and judges by the originals.
     GatewayUrl,
+    /// The pins of a protected server, whose rules are known too.
+    Protected(ServerOutlook),
 }
 
 /// Runs `tollgate tools`.
 pub fn run(args: &ToolsArgs) -> anyhow::Result<ExitCode> {
     let (tools, source) = args.rated()?;
     let is_gateway_url = matches!(source, ListSource::GatewayUrl);
+    let outlook = match &source {
+        ListSource::Protected(outlook) => Some(outlook),
+        ListSource::Final | ListSource::BesideGateway(_) | ListSource::GatewayUrl => None,
+    };
     if args.json {
         let described = tools.into_iter().map(|(tool, guess)| {
             let assessed = guess.assessment();
-            serde_json::json!({
+            let mut described = serde_json::json!({
                 "name": tool.name,
                 "description": tool.description,
                 "input_schema": tool.input_schema,
@@ -98,13 +104,22 @@ pub fn run(args: &ToolsArgs) -> anyhow::Result<ExitCode> {
                 "not_sure": guess.is_not_sure(),
                 "settled": guess.is_settled(),
                 "digest": guess.digest.as_deref(),
-            })
+            });
+            let own = outlook.and_then(|all| all.tools.iter().find(|own| own.name == tool.name));
+            if let Some(own) = own {
+                described["outlook"] = serde_json::json!(own);
+            }
+            described
         });
         let mut all = serde_json::json!({ "tools": Value::from_iter(described) });
         if is_gateway_url {
             all["note"] = format!("these risks are not the gateway's: {SEE_ENFORCED}").into();
         }
         super::status::print_json(&all)?;
+        return Ok(ExitCode::SUCCESS);
+    }
+    if let Some(outlook) = outlook {
+        super::status::print(overview::outlook_text(outlook).as_bytes())?;
         return Ok(ExitCode::SUCCESS);
     }
     let row = |(tool, guess): (ToolDefinition, Guess)| {
@@ -187,6 +202,14 @@ impl ToolsArgs {
                 list_by_gateway(&Gateway::at(socket.clone()), name)?,
                 ListSource::Final,
             ),
+            (Some(name), None) if Gateway::configured(self.config.clone()).reads_protected() => {
+                let server = overview::server(name)?;
+                let tools = server
+                    .tools()
+                    .with_context(|| format!("the tools of {name} are not known"))?;
+                let outlook = server.outlook(&tools)?;
+                (as_shown(tools), ListSource::Protected(outlook))
+            }
             (Some(name), None) => self.list_named(name)?,
         };
         if let (ListSource::BesideGateway(socket), Some(name)) = (&source, &self.server)
@@ -326,13 +349,16 @@ pub(super) fn list_by_gateway(gateway: &Gateway, name: &str) -> anyhow::Result<R
         refresh: true,
         ..GetTools::default()
     };
-    let tools = gateway.call(&request)?.tools;
+    Ok(as_shown(gateway.call(&request)?.tools))
+}
+
+fn as_shown(tools: Vec<Tool>) -> RatedTools {
     let guesses = Vec::from_iter(tools.iter().map(Guess::of_shown));
-    Ok(tools
+    tools
         .into_iter()
         .map(ToolDefinition::from)
         .zip(guesses)
-        .collect())
+        .collect()
 }
 
 pub(super) fn own_command(command: &[String], bounds: &Bounds) -> Server {

@@ -35,6 +35,7 @@ mod waiting;
 mod work;
 
 pub use cluster::handle::Error as DefineError;
+pub use counter_file::StoredCount;
 pub use reservation::{Charged, Reservation};
 pub use show::{Filter, FoundCounters, LimitState, SHOW_MAX};
 

@@ -4,7 +4,7 @@ use super::{
     details,
     directory::{self, all_pages},
 };
-use crate::cli::{import::ProtectedServer, status::Gateway};
+use crate::cli::{import::overview, status::Gateway};
 use anyhow::{anyhow, ensure};
 use proto::{
     admin::approvals::{AnswerApproval, Approval, Approvals, GetApproval},
@@ -13,6 +13,7 @@ use proto::{
 use std::{
     io::{self, IsTerminal as _},
     path::PathBuf,
+    sync::Once,
 };
 
 #[derive(Debug, clap::Args)]
@@ -45,15 +46,22 @@ impl Source {
                 listed => lists.push(listed?),
             }
         }
-        // Somebody who only has wraps runs no gateway.
-        let has_wraps = !directories.is_empty()
-            || !self.gateway.is_named() && !ProtectedServer::all().is_empty();
-        if self.state.is_none() && (!has_wraps || self.gateway.has_socket()) {
-            match all_pages(closed, |request| self.gateway.call(&request)) {
-                Err(error) if has_wraps && self.gateway.socket().is_err() => {
-                    remark!("warning: these are only the calls of your wraps: {error:#}")
+        if self.state.is_none() && !self.gateway.reads_protected() {
+            let is_protecting = !self.gateway.is_named() && overview::is_in_use();
+            let has_wraps = is_protecting || !directories.is_empty();
+            // The calls of wraps must be answered also while a gateway is stopped.
+            if has_wraps && !self.gateway.has_socket() {
+                static SAID: Once = Once::new();
+                SAID.call_once(|| {
+                    remark!("No gateway runs, so these are the calls of your wraps.")
+                });
+            } else {
+                match all_pages(closed, |request| self.gateway.call(&request)) {
+                    Err(error) if has_wraps && self.gateway.socket().is_err() => {
+                        remark!("warning: these are only the calls of your wraps: {error:#}")
+                    }
+                    listed => lists.push(listed?),
                 }
-                listed => lists.push(listed?),
             }
         }
         Ok(Approvals {
@@ -68,11 +76,12 @@ impl Source {
         let id = id.parse().map_err(|why: &str| anyhow!(why))?;
         let has_it =
             |directory: &PathBuf| self.state.is_some() || directory::get(directory, id).is_ok();
-        Ok(self
-            .directories()
-            .into_iter()
-            .find(has_it)
-            .map(|directory| (directory, id)))
+        let found = self.directories().into_iter().find(has_it);
+        ensure!(
+            found.is_some() || !self.gateway.reads_protected(),
+            "there is no approval {id}: `tollgate approvals` lists those that wait"
+        );
+        Ok(found.map(|directory| (directory, id)))
     }
 
     pub(super) fn get(&self, id: String) -> anyhow::Result<Approval> {

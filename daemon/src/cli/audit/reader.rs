@@ -40,12 +40,15 @@ pub(super) enum Reader<'a> {
 impl<'a> Reader<'a> {
     pub(super) fn new(args: &'a AuditArgs) -> anyhow::Result<Self> {
         let mut directories: Vec<PathBuf> = args.state.iter().cloned().collect();
-        let names_none = args.files.is_empty() && args.state.is_none() && !args.gateway.is_named();
-        if args.wrap || names_none && !crate::sys::HAS_GATEWAY {
+        let names_none = args.files.is_empty() && args.state.is_none();
+        if args.wrap || names_none && args.gateway.reads_protected() {
             let used = all_states()
                 .into_iter()
                 .filter(|states| !trails_in(states).is_empty());
             let used = Vec::from_iter(used);
+            if used.is_empty() && !args.wrap && !args.follow {
+                return Ok(Self::Files(Vec::new()));
+            }
             if used.is_empty() {
                 directories.push(
                     default_states()

@@ -98,6 +98,10 @@ impl Outcome {
 }
 
 impl TrialArgs {
+    pub(super) fn names_request(&self) -> bool {
+        self.call.is_some() || self.resource.is_some() || self.prompt.is_some()
+    }
+
     /// Prints what each policy decides, if a request is named; false if that is refused before any
     /// policy, or is not decided as expected.
     pub(super) fn run(

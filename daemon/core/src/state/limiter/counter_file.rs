@@ -5,7 +5,7 @@ use super::ReserveError;
 use crate::base::{clock, file, sys::files};
 use platform::atomic_file::AtomicFile;
 use proto::{
-    limit::{Charge, CounterKey, Kind, Limit, Outcome, Settled},
+    limit::{Charge, CounterKey, Identity, Kind, Limit, Outcome, Settled},
     policy::{Code, Usage},
 };
 use serde::{Deserialize, Serialize};
@@ -18,6 +18,7 @@ use std::{
     time::Duration,
 };
 
+const FILE_NAME: &str = "counters.json";
 /// The format of `counters.json`. Its version is in a file of its own, so that wraps of a release that knows no versions can
 /// share the directory; without that file it is 1.
 const VERSION: u32 = 1;
@@ -43,6 +44,34 @@ struct Counter {
     end_ms: u64,
     used: u64,
     refunded: u64,
+}
+
+/// What is used of a counter in its present window.
+#[derive(Debug)]
+pub struct StoredCount {
+    pub key: CounterKey,
+    pub limit: Identity,
+    pub ends_in_ms: u64,
+    pub used: u64,
+}
+
+impl StoredCount {
+    /// The counters of a state directory. One that has none is left as it is.
+    pub fn all_in(directory: &Path) -> io::Result<Vec<Self>> {
+        if !directory.join(FILE_NAME).try_exists()? {
+            return Ok(Vec::new());
+        }
+        let (_, mut counters) = CounterFile::open(directory)?;
+        let unix_ms = clock::now().unix_ms;
+        counters.expire(unix_ms);
+        let counts = counters.0.into_iter().map(|(key, counter)| Self {
+            key: CounterKey(key),
+            limit: Identity(counter.limit),
+            ends_in_ms: counter.end_ms - unix_ms,
+            used: counter.used,
+        });
+        Ok(counts.collect())
+    }
 }
 
 /// What a call took of one limit.
@@ -215,7 +244,7 @@ impl CounterFile {
             }
         }
         check_version(&directory.join("counters.version"))?;
-        let path = directory.join("counters.json");
+        let path = directory.join(FILE_NAME);
         let (counters, bytes) = match file::regular(&path, FILE_BYTES_MAX) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => (Counters::default(), 0),
             read => {

@@ -7,7 +7,7 @@
 mod calls;
 mod edits;
 
-use super::{Checked, Findings, against, read_policy, report_config};
+use super::{Checked, Findings, against, report_config, report_policy};
 use crate::{
     cli::schema::{self, SchemaFile},
     config,
@@ -18,7 +18,6 @@ use serde_json::Value;
 use std::{
     collections::{BTreeMap, BTreeSet},
     path::{Path, PathBuf},
-    sync::Arc,
 };
 
 /// Every secret in the documents contains this.
@@ -91,10 +90,7 @@ fn read(file: SchemaFile, path: &Path, document: &Value) -> Result<Checked, Valu
             false,
         )
     } else {
-        read_policy(&mut out, path, &text, false).map(|policy| Checked {
-            policies: vec![Arc::new(policy)],
-            served: None,
-        })
+        report_policy(&mut out, path, proto::policy::load(&text), false)
     };
     checked.ok_or_else(|| out.into_json(false))
 }
