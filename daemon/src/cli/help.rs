@@ -5,10 +5,10 @@ use std::fmt::Write as _;
 
 #[rustfmt::skip]
 const GROUPS: [(&str, &[&str]); 7] = [
-    ("Get started", &["protect", "demo", "import", "serve", "service", "dashboard"]),
-    ("Try things out", &["check", "tools", "call"]),
-    ("Say who may do what", &["server", "policy", "grant", "access", "apply", "reload"]),
-    ("Watch and step in", &["status", "audit", "approvals", "limits", "marks", "sessions", "stop", "resume"]),
+    ("Guard the MCP servers on your own machine", &["protect", "status", "dashboard", "tools", "approvals", "audit"]),
+    ("Run a gateway", &["demo", "import", "serve", "service", "call"]),
+    ("Say who may do what", &["check", "server", "policy", "grant", "access", "apply", "reload"]),
+    ("Watch and step in", &["limits", "marks", "sessions", "stop", "resume"]),
     ("Use from an MCP client", &["wrap", "connect", "login", "logout"]),
     ("Manage people and credentials", &["auth", "person", "whoami", "vault"]),
     ("More", &["cluster", "schema", "completions"]),
