@@ -1,4 +1,5 @@
-//! One direction: a module of the daemon imports only what comes later in the book's table, and so does a file of the gateway.
+//! The layers of the daemon: a module imports only what comes later in [`MODULES`], and a file of
+//! the gateway only what comes later in [`GATEWAY`].
 
 use super::{
     code::{names_only, uses},
@@ -74,18 +75,59 @@ const MODULES: &[(&str, &[&str])] = &[
     ("base/sys", &[]),
 ];
 
-/// The first column of the table below a heading.
-fn table(page: &str, heading: &str) -> Vec<String> {
-    let text = read(page);
-    let below = text
-        .split(heading)
-        .nth(1)
-        .expect("the page has the heading");
-    let rows = below.lines().skip_while(|line| !line.starts_with("| `"));
-    rows.take_while(|line| line.starts_with("| `"))
-        .filter_map(|row| Some(row.split('`').nth(1)?.to_owned()))
-        .collect()
-}
+/// The files and folders of `daemon/core/src/gateway/` in order.
+const GATEWAY: &[&str] = &[
+    "mod",
+    "entry/lines",
+    "entry/once",
+    "entry/sse",
+    "entry/batch",
+    "entry/one_stream",
+    "merge",
+    "call/own_stream",
+    "call",
+    "caller/identify",
+    "caller/person",
+    "send/pass",
+    "send/forward",
+    "send/initialize",
+    "reply/relay",
+    "reply/body",
+    "reply/stream",
+    "reply/inspect",
+    "decide",
+    "decide/admitted",
+    "decide/reply_rules",
+    "decide/rules",
+    "decide/rating",
+    "decide/settling",
+    "decide/definition",
+    "decide/edits",
+    "decide/outgoing",
+    "decide/checks",
+    "decide/prepare",
+    "decide/step_up",
+    "exchange",
+    "exchange/rounds",
+    "route",
+    "request/scan",
+    "request/record",
+    "request/cut",
+    "request/stopped",
+    "request/unconnected",
+    "request/account",
+    "request/sweep",
+    "request/state",
+    "request/own_copies",
+    "request/callers",
+    "request/life",
+    "request/tenancy",
+    "request/sole_client",
+    "request/context",
+    "request/access",
+    "request/headers",
+    "request/error",
+];
 
 /// A file's code without its tests.
 fn product_code(path: &str) -> String {
@@ -144,7 +186,7 @@ fn upward(path: &str, parents: &[&str], own: &str, order: &[String]) -> Vec<Stri
         let only_declares = (code.lines().map(str::trim))
             .all(|line| line.is_empty() || line.starts_with("pub mod "));
         return Vec::from_iter(
-            (!only_declares).then(|| format!("{path}: it is not in the book's table")),
+            (!only_declares).then(|| format!("{path}: give it a row in tidy/layers.rs")),
         );
     };
     let direct: Vec<_> = parents
@@ -235,13 +277,6 @@ fn imports_are_found_in_paths_and_groups() {
 }
 
 #[test]
-fn the_books_table_lists_the_modules_in_their_order() {
-    let page = table("docs/src/architecture.md", "## The modules of the daemon");
-    let ours: Vec<_> = MODULES.iter().map(|(name, _)| *name).collect();
-    assert_eq!(page, ours);
-}
-
-#[test]
 fn a_module_imports_only_what_comes_later() {
     let order = modules();
     let sources = sources().into_iter();
@@ -254,7 +289,7 @@ fn a_module_imports_only_what_comes_later() {
 
 #[test]
 fn a_file_of_the_gateway_imports_only_what_comes_later() {
-    let order = table("docs/src/architecture.md", "## The files of the gateway");
+    let order: Vec<_> = GATEWAY.iter().map(|row| (*row).to_owned()).collect();
     let mut problems = Vec::new();
     for (path, _) in sources().iter().filter(|(_, module)| module == "gateway") {
         let row = row_of(path.trim_start_matches("daemon/core/src/gateway/"), &order);
@@ -292,7 +327,7 @@ fn the_files_of_the_admin_api_import_each_other_in_no_circle() {
 }
 
 #[test]
-fn a_module_does_not_know_what_the_book_forbids() {
+fn a_module_does_not_know_what_its_row_forbids() {
     let mut problems = Vec::new();
     for (path, module) in sources() {
         let forbidden = MODULES.iter().find(|(name, _)| *name == module);
