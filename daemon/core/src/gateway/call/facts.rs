@@ -23,7 +23,7 @@ use http::Method;
 use proto::{
     http1::FieldName,
     id::RequestId,
-    mcp::{Capabilities, DefinitionKind, bridge},
+    mcp::{Capabilities, DefinitionKind, Era, bridge},
     scan::{self, Body, Object, Sender},
 };
 use serde_json::json;
@@ -56,6 +56,16 @@ pub async fn learn(
         NeededFact::Pins => facts.pins = Some(shared.pins.confirm(&caller.server).await),
         NeededFact::StoredPins(kind) => {
             facts.are_pins_stored = Some(shared.pins.wait_until_stored(&caller.server, kind).await);
+        }
+        NeededFact::Stream(bridge) => {
+            facts.has_awaited_stream = true;
+            if let Some(access) = worker.access(&caller, &context.view.bounds) {
+                bridge.listen_for_call(&access.context()).await;
+            }
+        }
+        NeededFact::Watch(era) => {
+            facts.has_awaited_stream = true;
+            watch(worker, context, era).await;
         }
         NeededFact::List(key) => {
             let turn = shared.catalog.turn(&caller.server, &key);
@@ -101,6 +111,15 @@ pub async fn learn(
         }
     }
     context.facts = Some(facts);
+}
+
+/// Has the gateway listen for the changes of the caller's server, in the caller's account.
+pub async fn watch(worker: &Worker, context: &RequestContext, era: Era) {
+    if let Some((server, profile)) = &context.caller.upstream
+        && let Some(access) = worker.access(&context.caller, &context.view.bounds)
+    {
+        profile.watch(server, era, access.context()).await;
+    }
 }
 
 /// Requests a list, and again if the server's definitions have changed meanwhile.

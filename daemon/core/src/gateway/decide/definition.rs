@@ -9,13 +9,14 @@ use crate::{
         route::Target,
     },
     servers::{
-        catalog::{DEFINITION_LIFE, Definition, Snapshot},
-        sessions::Session,
+        catalog::{DEFINITION_LIFE, Definition, Snapshot, Stamp},
+        sessions::{ServerLink, Session},
+        upstream::bridge::StreamState,
     },
 };
 use proto::{
     admit::Subject,
-    mcp::DefinitionKind,
+    mcp::{DefinitionKind, Era, MODERN},
     policy::{Code, Denial, Policy, TargetKind, Verdict},
 };
 use std::{rc::Rc, time::Duration};
@@ -83,7 +84,10 @@ impl<'a> Checks<'a> {
         snapshot: Option<&'s Snapshot>,
         name: &str,
     ) -> Result<&'s Definition, NoDefinition<'a>> {
-        let lacks = |own: &Snapshot| own.lacks(name, self.life(), self.context.now.boot_ns);
+        let lacks = |own: &Snapshot| {
+            let now_ns = self.context.now.boot_ns;
+            (self.listened_since()).is_ok_and(|since| own.lacks(name, since, self.life(), now_ns))
+        };
         match self.definition(snapshot, name) {
             Err(NoDefinition::Needs(_)) if snapshot.is_some_and(lacks) => {
                 Err(NoDefinition::Unlisted)
@@ -137,6 +141,42 @@ impl<'a> Checks<'a> {
         Ok(())
     }
 
+    /// The moment from which lists count for postures and pins. An HTTP server drops what it
+    /// announces while no stream is open, so an earlier list may be outdated without a sign.
+    fn listened_since(&self) -> Result<Stamp, NeededFact> {
+        const ALWAYS: Stamp = Stamp(0);
+        const NEVER: Stamp = Stamp(u64::MAX);
+        let Target::Server(route) = self.target else {
+            return Ok(ALWAYS);
+        };
+        let has_posture = self.binding.policy.iter().any(|own| own.has_posture());
+        if !has_posture && !self.enforces_pins() {
+            return Ok(ALWAYS);
+        }
+        let state = match (&route.link, &self.context.caller.upstream) {
+            (ServerLink::Direct(connection), _) if connection.is_held() => return Ok(ALWAYS),
+            (ServerLink::Bridge(bridge), _) => bridge.stream_state(),
+            (_, Some((server, profile))) if self.shared.tenancy().watches_servers => {
+                profile.watches.stream_state(server.scope())
+            }
+            (ServerLink::Direct(_), _) => return Ok(ALWAYS),
+        };
+        match state {
+            StreamState::Unsupported => Ok(ALWAYS),
+            StreamState::Open { moment, .. } => Ok(Stamp(moment)),
+            StreamState::Closed | StreamState::Opening(_) if !self.facts().has_awaited_stream => {
+                Err(match &route.link {
+                    ServerLink::Bridge(bridge) => NeededFact::Stream(bridge.clone()),
+                    ServerLink::Direct(_) if route.version == Some(MODERN[0]) => {
+                        NeededFact::Watch(Era::Modern)
+                    }
+                    ServerLink::Direct(_) => NeededFact::Watch(Era::Legacy),
+                })
+            }
+            StreamState::Closed | StreamState::Opening(_) | StreamState::Interrupted => Ok(NEVER),
+        }
+    }
+
     fn life(&self) -> Duration {
         if self.enforces_pins() {
             PINNED_LIFE
@@ -153,7 +193,8 @@ impl<'a> Checks<'a> {
         life: Duration,
     ) -> Result<&'s Definition, NoDefinition<'a>> {
         let snapshot = snapshot.ok_or(NoDefinition::Unlisted)?;
-        if let Some(current) = snapshot.current(name, life, self.context.now.boot_ns) {
+        let since = self.listened_since().map_err(NoDefinition::Needs)?;
+        if let Some(current) = snapshot.current_since(name, since, life, self.context.now.boot_ns) {
             return Ok(current);
         }
         match &self.facts().listed {

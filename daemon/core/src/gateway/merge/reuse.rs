@@ -4,10 +4,16 @@ use super::members::Members;
 use crate::{
     base::{
         clock,
+        tasks::spawn_local,
         view::{Binding, OAuthMode, PinMode, State},
     },
-    servers::catalog::{FetchedList, ListId, ListKind, ListVersion, Listing, ReuseTerms},
+    gateway::call::facts,
+    servers::{
+        catalog::{FetchedList, ListId, ListKind, ListVersion, Listing, ReuseTerms},
+        upstream::bridge::StreamState,
+    },
 };
+use proto::mcp::Era;
 use std::{
     sync::Arc,
     time::{Duration, Instant},
@@ -86,8 +92,18 @@ impl<'a> Reuse<'a> {
         if (client.session.iter()).any(|session| session.began_before(start_ms)) {
             return None;
         }
+        let listened_for = match self.stream_state() {
+            StreamState::Unsupported => Duration::MAX,
+            StreamState::Open { at, .. } => clock::since(at),
+            StreamState::Closed | StreamState::Opening(_) | StreamState::Interrupted => {
+                return None;
+            }
+        };
         let catalog = &worker.shared.catalog;
         let (listing, age) = catalog.reusable::<Listing>(&self.key, self.version)?;
+        if age > listened_for {
+            return None;
+        }
         if *key != self.key {
             catalog.adopt(key, listing.clone());
         }
@@ -113,5 +129,23 @@ impl<'a> Reuse<'a> {
         };
         let catalog = &self.members.worker.shared.catalog;
         catalog.keep_for_reuse(&self.key, listing.clone(), terms);
+        // The watch comes second, because a server may accept only one session.
+        if self.stream_state() == StreamState::Closed
+            && let Some(context) = self.members.context_at(&server.name)
+        {
+            let worker = self.members.worker.clone();
+            spawn_local(async move { facts::watch(&worker, &context, Era::Legacy).await });
+        }
+    }
+
+    /// The stream on which a Legacy HTTP server would announce a change. A Modern server's lists
+    /// have lifetimes instead, and the connection to a command is always read.
+    fn stream_state(&self) -> StreamState {
+        let server = &self.binding.server;
+        let profile = self.members.worker.shared.sessions.profile(server);
+        if server.http().is_none() || profile.is_sse() || profile.is_modern() {
+            return StreamState::Unsupported;
+        }
+        profile.watches.stream_state(&self.key.account)
     }
 }

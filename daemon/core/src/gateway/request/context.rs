@@ -4,11 +4,21 @@ use super::access::Caller;
 use crate::{
     base::{clock, local_arc::LocalArc, permit::Permit, view::View},
     rules::deciders::Answer,
-    servers::catalog::{ReaderKey, Stamp},
+    servers::{
+        catalog::{ReaderKey, Stamp},
+        upstream::bridge::Bridge,
+    },
 };
 use bytes::Bytes;
-use proto::{held::Clearance, http1::Fields, id::NodeId, marks, mcp::DefinitionKind, time::Now};
-use std::{net::SocketAddr, rc::Rc};
+use proto::{
+    held::Clearance,
+    http1::Fields,
+    id::NodeId,
+    marks,
+    mcp::{DefinitionKind, Era},
+    time::Now,
+};
+use std::{net::SocketAddr, rc::Rc, sync::Arc};
 
 /// The two addresses of a client's connection.
 #[derive(Clone, Copy, Debug)]
@@ -66,6 +76,8 @@ pub struct Facts {
     pub listed: Option<Result<OwnList, String>>,
     /// The call has waited for a list that another call had requested.
     pub has_awaited_list: bool,
+    /// The call has waited for the stream on which its server announces changes.
+    pub has_awaited_stream: bool,
     /// Each decider with its question, and its answer if it gave one.
     pub answers: Vec<(String, Bytes, Option<Answer>)>,
 }
@@ -83,6 +95,7 @@ impl Facts {
         are_pins_stored: None,
         listed: None,
         has_awaited_list: false,
+        has_awaited_stream: false,
         answers: Vec::new(),
     };
 }
@@ -95,6 +108,10 @@ pub enum NeededFact {
     Pins,
     StoredPins(DefinitionKind),
     List(Box<ReaderKey>),
+    /// The stream of the shared connection that the call takes.
+    Stream(Arc<Bridge>),
+    /// The gateway's own listener at the call's server, which speaks this era.
+    Watch(Era),
     /// Of these deciders, to this question.
     Answers(Vec<String>, Bytes),
 }

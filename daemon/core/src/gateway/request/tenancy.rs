@@ -13,6 +13,9 @@ pub struct Tenancy {
     /// A server's transport is found out by a probe. A desktop's server may accept only one stream
     /// and end with it, so without this the client's own `initialize` tries each transport.
     pub probes_transport: bool,
+    /// The gateway listens for a server's changes in a session of its own. The session of a sole
+    /// client always has its stream open.
+    pub watches_servers: bool,
     /// The credentials for a server are the operator's, so a client does not hear what the server
     /// says of them.
     pub hides_credential_errors: bool,
@@ -43,6 +46,7 @@ impl Tenancy {
         checks_versions: true,
         changes_era: true,
         probes_transport: true,
+        watches_servers: true,
         hides_credential_errors: true,
         separates_tasks: true,
         outlasts_client: true,
@@ -60,6 +64,7 @@ impl Tenancy {
         checks_versions: false,
         changes_era: false,
         probes_transport: false,
+        watches_servers: false,
         hides_credential_errors: false,
         separates_tasks: false,
         outlasts_client: false,

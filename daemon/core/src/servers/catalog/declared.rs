@@ -142,6 +142,10 @@ impl DefinitionKeeper for Catalog {
     fn outdate(&self, server: &ServerName) {
         self.outdate_declared(server);
     }
+
+    fn next_moment(&self) -> u64 {
+        self.next_stamp().0
+    }
 }
 
 fn key_of(reader: ListReader<'_>) -> ReaderKey {

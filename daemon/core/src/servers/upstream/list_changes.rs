@@ -15,6 +15,12 @@ use std::sync::{
 pub trait DefinitionKeeper: std::fmt::Debug + Send + Sync {
     /// Makes the next call that depends on this server's definitions list them first.
     fn outdate(&self, server: &ServerName);
+
+    /// Begins a moment that is later than the request of every list so far. A keeper that does not
+    /// order its lists has only one.
+    fn next_moment(&self) -> u64 {
+        0
+    }
 }
 
 /// Clones count together.
@@ -80,6 +86,11 @@ impl ListChanges {
 
     pub fn count(&self) -> u64 {
         self.0.count.load(SeqCst)
+    }
+
+    /// See [`DefinitionKeeper::next_moment`].
+    pub(super) fn next_moment(&self) -> u64 {
+        (self.0.keeper.as_ref()).map_or(0, |(_, keeper)| keeper.next_moment())
     }
 
     fn outdate(&self) {

@@ -2,6 +2,7 @@
 
 use super::{
     Connection, Context, ListChanges,
+    bridge::Watches,
     client::{Client, Greeted},
 };
 use crate::{
@@ -38,6 +39,7 @@ pub struct Learned {
 #[derive(Debug, Default)]
 pub struct Profile {
     pub list_changes: ListChanges,
+    pub watches: Watches,
     /// When it has last declined `server/discover` and accepted `initialize`.
     declined_discovery: Mutex<Option<Instant>>,
     is_legacy: AtomicBool,
@@ -114,6 +116,7 @@ impl Profile {
     }
 
     pub fn learn(&self, greeted: &Greeted) {
+        self.watches.note(&greeted.description);
         let (mut known, era) = (lock(&self.learned), greeted.client.era());
         self.is_legacy.store(era == Era::Legacy, Relaxed);
         self.is_modern.store(era == Era::Modern, Relaxed);

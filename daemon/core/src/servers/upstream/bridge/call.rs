@@ -153,6 +153,9 @@ impl BridgedCall {
     /// The status and the response for the client.
     async fn respond(&mut self) -> Result<(StatusCode, Vec<u8>), Stop> {
         let server_era = self.bridge.client.era();
+        if bridge::may_ask(&self.requester.method) {
+            self.bridge.listen_for_call(&self.context).await;
+        }
         if server_era == Era::Legacy && self.requester.log_level.is_some() {
             Box::pin(self.request_logs()).await;
         }

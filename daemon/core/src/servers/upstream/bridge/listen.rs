@@ -1,8 +1,10 @@
 //! `subscriptions/listen` on a shared connection. A session's GET stream is the same, without the subscription's own messages.
 
-use super::{Bridge, RESOURCE_UPDATED, Requester, replies::Replies, responder::Responder};
+use super::{
+    Bridge, CHANGES_MAX, RESOURCE_UPDATED, Requester, replies::Replies, responder::Responder,
+};
 use crate::{
-    base::clock,
+    base::{clock, heap::apart},
     servers::upstream::{Context, Error, duplex::message::cancel},
 };
 use bytes::Bytes;
@@ -17,6 +19,7 @@ use proto::{
 };
 use serde_json::json;
 use std::{collections::BTreeSet, sync::Arc};
+use tokio::sync::broadcast;
 
 struct Listener {
     bridge: Arc<Bridge>,
@@ -39,12 +42,8 @@ pub(super) async fn run(
         era: requester.era,
     };
     match listener.bridge.client.era() {
-        Era::Legacy => {
-            listener
-                .at_legacy_server(&request, requester.may_subscribe)
-                .await
-        }
-        Era::Modern => listener.at_modern_server(&request).await,
+        Era::Legacy => apart(|| listener.at_legacy_server(&request, requester.may_subscribe)).await,
+        Era::Modern => apart(|| listener.at_modern_server(&request)).await,
     }
 }
 
@@ -63,12 +62,12 @@ impl Listener {
 
     /// Waits for something of the server; `None`: the client has left, or the connection has ended.
     async fn wait<T>(&mut self, next: impl Future<Output = T>) -> Option<T> {
-        let mut ended = self.bridge.ended.subscribe();
+        let mut status = self.bridge.status.subscribe();
         tokio::select! {
             biased;
             () = self.responder.abandoned() => None,
             next = next => Some(next),
-            _ = ended.wait_for(|ended| *ended) => None,
+            _ = status.wait_for(|status| status.has_ended) => None,
             _ = self.bridge.retired.wait() => None,
         }
     }
@@ -77,8 +76,12 @@ impl Listener {
         let request = Object::read(request).unwrap_or_default();
         let params = request.child("params");
         let wanted = params.child("notifications");
-        let (mut changes, mut honoured, mut methods) =
-            (self.bridge.changes.subscribe(), json!({}), Vec::new());
+        let queue = || broadcast::Sender::new(CHANGES_MAX);
+        let mut changes = self.bridge.changes.get_or_init(queue).subscribe();
+        let listening = self.bridge.listen(&self.context);
+        self.bridge.opened().await;
+        let mut honoured = json!({});
+        let mut methods = Vec::new();
         for (capability, key, method) in LIST_CHANGES {
             if wanted.get(key) == Some(b"true")
                 && self.bridge.description.capabilities[capability].is_object()
@@ -90,9 +93,7 @@ impl Listener {
         let uris = wanted
             .get("resourceSubscriptions")
             .filter(|_| may_subscribe);
-        let uris = self
-            .subscribe(bridge::resources(uris.map(Value::new)))
-            .await;
+        let uris = Box::pin(self.subscribe(bridge::resources(uris.map(Value::new)))).await;
         if !uris.is_empty() {
             honoured["resourceSubscriptions"] = json!(uris);
         }
@@ -115,7 +116,8 @@ impl Listener {
                 self.notify(&method, &change).await;
             }
         }
-        self.unsubscribe(&uris).await;
+        drop(listening);
+        apart(|| self.unsubscribe(&uris)).await;
     }
 
     /// Returns those that the server has accepted.
@@ -129,6 +131,10 @@ impl Listener {
                 break;
             }
             let (mut counts, params) = (bridge.subscriptions.lock().await, json!({ "uri": uri }));
+            // Its session may belong to one client by now.
+            if bridge.has_ended() {
+                break;
+            }
             if !counts.contains_key(&uri) {
                 match bridge
                     .client
@@ -198,11 +204,8 @@ impl Listener {
             }
         }
         if self.bridge.client.connection.is_held() {
-            let _ = self
-                .bridge
-                .client
-                .tell(&cancel(id.as_bytes(), "cancelled"), &self.context)
-                .await;
+            let notice = cancel(id.as_bytes(), "cancelled");
+            let _ = apart(|| self.bridge.client.tell(&notice, &self.context)).await;
         }
     }
 
@@ -213,7 +216,7 @@ impl Listener {
         call.latest = clock::instant() + context.bounds.session_life;
         call.deadline = Some(call.latest);
         let Some(mut replies) = self
-            .wait(Replies::to(call, &bridge, &context))
+            .wait(apart(|| Replies::to(call, &bridge, &context)))
             .await
             .transpose()?
         else {

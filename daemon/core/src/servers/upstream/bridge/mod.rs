@@ -15,47 +15,46 @@ mod listen;
 
 mod replies;
 mod responder;
+mod stream;
 mod waiting;
+mod watches;
 
+pub use stream::{Listening, StreamState};
 pub use waiting::{Answer, WaitingCalls};
+pub use watches::Watches;
 
 use super::{
     Call, Connection, Context, Error, Reply,
-    client::{Client, Greeted, may_be_mismatch},
+    client::{Client, Greeted},
     list_changes::ListChanges,
-    messages::{self, Messages},
 };
-use crate::{
-    base::{clock, tasks::spawn_local},
-    lock,
-};
+use crate::{base::tasks::spawn_local, lock};
 use bytes::Bytes;
 use proto::{
-    mcp::{self, Capabilities, Description, Era, bridge::LogLevel},
+    mcp::{
+        self, Capabilities, Description, Era,
+        bridge::{LIST_CHANGES, LogLevel},
+    },
     scan::Object,
 };
 use responder::Responder;
 use std::{
     any::Any,
+    cell::RefCell,
     collections::HashMap,
     sync::{
-        Arc, Mutex, Weak,
+        Arc, Mutex, OnceLock, Weak,
         atomic::{AtomicBool, Ordering::Relaxed},
     },
-    time::Duration,
 };
-use tokio::{
-    sync::{OnceCell, SetOnce, broadcast, mpsc, oneshot, watch},
-    time::{sleep, timeout},
-};
+use stream::Status;
+use tokio::sync::{OnceCell, SetOnce, broadcast, mpsc, watch};
 
 /// Notifications that a listener may be behind, and the most bytes of each.
 const CHANGES_MAX: usize = 64;
 const CHANGE_BYTES_MAX: usize = 16 << 10;
-/// How long the first call waits for the server's own stream, on which it may be asked something.
-const STREAM_WAIT: Duration = Duration::from_secs(1);
-/// The first and the longest pause before that stream is opened again.
-const STREAM_PAUSES: [Duration; 2] = [Duration::from_millis(250), Duration::from_secs(30)];
+/// Most different descriptions that a thread compares a new one with.
+const DESCRIPTIONS_MAX: usize = 256;
 
 const RESOURCE_UPDATED: &str = "notifications/resources/updated";
 
@@ -82,7 +81,9 @@ pub struct Bridge {
     /// Tells it from an earlier connection, whose server may have had other definitions.
     pub number: u64,
     pub client: Client,
-    pub description: Description,
+    pub description: Arc<Description>,
+    /// The server has declared `listChanged`.
+    announces_changes: bool,
     /// Clients of several grants use it: what the server does not address to a request reaches none of them.
     is_common: bool,
 
@@ -91,14 +92,15 @@ pub struct Bridge {
     health: health::Health,
     /// The calls under way during which the server may ask something, by the id that it knows.
     calls: Mutex<HashMap<String, mpsc::Sender<Bytes>>>,
-    changes: broadcast::Sender<Bytes>,
+    /// Whole notifications. Most listeners only need the counts in `status`, and no queue.
+    changes: OnceLock<broadcast::Sender<Bytes>>,
     list_changes: ListChanges,
     /// How many listen for each resource. Locked while the server is told.
     subscriptions: tokio::sync::Mutex<HashMap<String, usize>>,
 
     /// Set once a Legacy server was asked for its log messages.
     logs: OnceCell<()>,
-    ended: watch::Sender<bool>,
+    status: watch::Sender<Status>,
     /// Set once it takes no new calls.
     retired: SetOnce<()>,
 }
@@ -110,39 +112,27 @@ impl Bridge {
         list_changes: ListChanges,
         context: &Context,
     ) -> Arc<Self> {
-        let (ended, mut end) = watch::channel(false);
         let bridge = Arc::new(Self {
             number: u64::from_le_bytes(crate::base::clock::random()),
             client: greeted.client,
-            description: greeted.description,
+            announces_changes: watches::announces_changes(&greeted.description),
+            description: shared_copy(greeted.description),
             is_common,
 
             has_served: AtomicBool::new(false),
             health: health::Health::default(),
             calls: Mutex::default(),
-            changes: broadcast::Sender::new(CHANGES_MAX),
+            changes: OnceLock::new(),
             list_changes,
             subscriptions: tokio::sync::Mutex::default(),
 
             logs: OnceCell::new(),
-            ended,
+            status: watch::Sender::default(),
             retired: SetOnce::new(),
         });
-        if bridge.client.era() == Era::Legacy || bridge.client.connection.is_held() {
-            let (opening, opened) = oneshot::channel();
-            let reading = read_stream(
-                Arc::downgrade(&bridge),
-                bridge.client.clone(),
-                context.clone(),
-                opening,
-            );
-            spawn_local(async move {
-                tokio::select! {
-                    _ = end.wait_for(|ended| *ended) => {}
-                    () = reading => {}
-                }
-            });
-            let _ = timeout(STREAM_WAIT, opened).await;
+        if bridge.client.connection.is_held() {
+            bridge.add_listener(context);
+            bridge.opened().await;
         }
         bridge
     }
@@ -190,7 +180,7 @@ impl Bridge {
                 .try_lock()
                 .is_ok_and(|all| all.is_empty());
         is_free.then(|| {
-            self.ended.send_replace(true);
+            self.end();
             self.client.connection.clone()
         })
     }
@@ -198,6 +188,7 @@ impl Bridge {
     /// Ends the streams of its listeners, so that they move to its successor. Calls go on.
     pub fn retire(&self) {
         let _ = self.retired.set(());
+        self.status.send_modify(|_| ());
     }
 
     pub fn is_retired(&self) -> bool {
@@ -205,22 +196,38 @@ impl Bridge {
     }
 
     pub fn has_ended(&self) -> bool {
-        *self.ended.borrow() || self.client.connection.has_ended()
+        self.status.borrow().has_ended || self.client.connection.has_ended()
     }
 
     /// Frees what it holds on this node. A session at an HTTP server stays, and can be taken over.
     pub fn release(&self) {
         // A connection that was handed over belongs to a session, whose stream has displaced that of the bridge.
-        if !self.ended.send_replace(true) {
+        if self.end() {
             self.client.connection.release();
         }
+    }
+
+    /// Closes its stream for good. Returns `false` if it had ended before.
+    fn end(&self) -> bool {
+        self.status.send_if_modified(|status| {
+            status.close_stream();
+            !std::mem::replace(&mut status.has_ended, true)
+        })
     }
 
     /// Tells those who listen, if this notification is about a change. Returns whether it is.
     fn announce(&self, method: &str, notification: &[u8]) -> bool {
         let is_change = self.list_changes.note(method) || method == RESOURCE_UPDATED;
-        if is_change && notification.len() <= CHANGE_BYTES_MAX {
-            let _ = self.changes.send(Bytes::copy_from_slice(notification));
+        if let Some(row) = LIST_CHANGES.iter().position(|change| change.2 == method) {
+            self.status.send_modify(|status| {
+                status.announced[row] = status.announced[row].wrapping_add(1);
+            });
+        }
+        if is_change
+            && notification.len() <= CHANGE_BYTES_MAX
+            && let Some(changes) = self.changes.get()
+        {
+            let _ = changes.send(Bytes::copy_from_slice(notification));
         }
         is_change
     }
@@ -256,6 +263,12 @@ impl Bridge {
     }
 }
 
+impl Drop for Bridge {
+    fn drop(&mut self) {
+        self.end();
+    }
+}
+
 /// The answer to a request of the server that no client gets.
 fn own_answer(method: &str, id: &[u8]) -> Vec<u8> {
     let why = "No client can be asked: none has this capability, or it is not clear which call this belongs to";
@@ -265,57 +278,20 @@ fn own_answer(method: &str, id: &[u8]) -> Vec<u8> {
     }
 }
 
-/// Reads the server's own stream, and opens it again when it ends. `opening` is dropped after the first attempt.
-async fn read_stream(
-    bridge: Weak<Bridge>,
-    client: Client,
-    context: Context,
-    opening: oneshot::Sender<()>,
-) {
-    let (mut opening, mut pause) = (Some(opening), STREAM_PAUSES[0]);
-    loop {
-        let headers = messages::headers(Some(client.version));
-        let opened = client
-            .connection
-            .stream(&context.upstreams, headers, &context.bounds)
-            .await;
-        let is_first = opening.take().is_some();
-        match opened {
-            // A session that has just begun is not lost: the server has no such stream.
-            Ok(reply) if is_first && reply.status == http::StatusCode::METHOD_NOT_ALLOWED => return,
-            Ok(reply) if reply.status.is_success() => {
-                // A process waits for memory by itself, and must not end for lack of it.
-                let budget = context.budget().filter(|_| !client.connection.is_held());
-                let (mut messages, began) = (
-                    Messages::of(reply, context.bounds.reply_bytes, budget),
-                    clock::tokio_instant(),
-                );
-                while let Ok(Some(message)) = messages.next().await
-                    && let Some(bridge) = bridge.upgrade()
-                {
-                    bridge.dispatch(context.counted(message), &context).await;
-                }
-                if clock::since(began) > STREAM_WAIT {
-                    pause = STREAM_PAUSES[0];
-                }
-            }
-            Ok(reply) if may_be_mismatch(reply.status) => {
-                match client.is_lost(&reply, &context).await {
-                    true => break,
-                    // It has no such stream.
-                    false => return,
-                }
-            }
-            Ok(_) | Err(_) => {}
-        }
-        // Without this stream the messages of a command would go to whichever call is the newest.
-        if client.connection.is_held() {
-            break;
-        }
-        sleep(pause).await;
-        pause = STREAM_PAUSES[1].min(pause * 2);
+/// A server mostly describes itself alike to all grants, whose bridges then need one copy.
+fn shared_copy(description: Description) -> Arc<Description> {
+    thread_local! {
+        static KNOWN: RefCell<Vec<Weak<Description>>> = const { RefCell::new(Vec::new()) };
     }
-    if let Some(bridge) = bridge.upgrade() {
-        bridge.release();
-    }
+    KNOWN.with_borrow_mut(|known| {
+        let mut copies = known.iter().filter_map(Weak::upgrade);
+        if let Some(copy) = copies.find(|copy| **copy == description) {
+            return copy;
+        }
+        let copy = Arc::new(description);
+        known.retain(|copy| copy.strong_count() > 0);
+        known.insert(0, Arc::downgrade(&copy));
+        known.truncate(DESCRIPTIONS_MAX);
+        copy
+    })
 }
