@@ -45,7 +45,10 @@ pub fn open<F: Future<Output = ()> + 'static>(
     recorder.status(200, 0);
     recorder.lend_permit(&shared.audit);
     let ((out, body), life) = (ResponseBody::events(), context.view.bounds.session_life);
-    let (filling, shared, caller) = (fill(out.clone()), shared.clone(), context.caller.clone());
+    // Unboxed, the future would take its room in the task twice.
+    let filling = Box::pin(fill(out.clone()));
+    let shared = shared.clone();
+    let caller = context.caller.clone();
     spawn_local(async move {
         let (mut views, mut phases) = (shared.views.subscribe(), shared.drain.subscribe());
         let watching = async {

@@ -11,7 +11,7 @@ use crate::{
     },
     gateway::{
         exchange::{
-            CallResources, ClientLeft, Continuation, Decision, Exchange, ExchangeKind,
+            CallResources, ClientLeft, Continuation, Decision, Exchange, ExchangeKind, Outgoing,
             ReplyProgress, ServerPath,
             detached::{self, TaskRole},
         },
@@ -24,7 +24,7 @@ use crate::{
     servers::{
         catalog::PageRequest,
         sessions::Session,
-        upstream::{Call, Connection, ExpectedReply},
+        upstream::{Call, Connection, ExpectedReply, bridge::Bridge},
     },
     state::marks::Working,
 };
@@ -38,7 +38,7 @@ use proto::{
     replies::ResponseKind,
     scan::{Envelope, Sender, Value, splice},
 };
-use std::{rc::Rc, time::Instant};
+use std::{rc::Rc, sync::Arc, time::Instant};
 
 /// Proof that a message was checked and may be sent to its server. Only `decide` can make one, and
 /// nothing else can be forwarded.
@@ -51,6 +51,14 @@ pub struct Admitted {
 impl Admitted {
     pub fn decision(&self) -> Rc<Decision> {
         self.decision.clone()
+    }
+
+    /// The shared connection that the message takes, if it takes one.
+    pub fn bridge(&self) -> Option<Arc<Bridge>> {
+        let Some(Outgoing::Bridged(bridged)) = &self.resources.outgoing else {
+            return None;
+        };
+        Some(bridged.0.clone())
     }
 
     /// Lets the client answer a question of the server without a second approval.

@@ -2,8 +2,11 @@
 //!
 //! A [`Subscription`] follows each server by itself. On a connection that the grant shares it listens for the changes that its
 //! client wants. Once a session has a connection of its own, everything on that server's own stream passes.
+//!
+//! These futures live as long as an idle agent, so they box whatever they do not need while waiting.
 
 mod cursor;
+mod shared;
 
 use super::{
     members::{ClientInfo, Members},
@@ -11,11 +14,10 @@ use super::{
     session,
 };
 use crate::{
-    base::{clock, view::Binding},
+    base::{clock, heap::apart, view::Binding},
     gateway::{
         call::{Request, own_stream},
         caller::identify,
-        decide::outgoing::LISTEN,
         reply::body::{ResponseBody, messages},
         request::{
             account,
@@ -27,14 +29,15 @@ use crate::{
     },
     net::http_io::Response,
     servers::{
-        catalog::{LIST_WAIT, ListId, ListKind},
+        catalog::{LIST_WAIT, ListKind},
         sessions::Session,
         upstream::messages::{Messages, event},
     },
 };
 use cursor::StreamCursor;
+use foldhash::quality::FixedState;
 use futures_util::{
-    FutureExt, StreamExt,
+    StreamExt,
     future::{AbortHandle, abortable, join_all},
     stream::FuturesUnordered,
 };
@@ -46,12 +49,14 @@ use proto::{
         bridge::{self, ACKNOWLEDGED, LIST_CHANGES},
         merged,
     },
-    scan::{Envelope, Object, sse},
+    scan::{Envelope, sse},
 };
 use serde_json::{Value, json};
 use std::{
     cell::{Cell, RefCell},
+    collections::BTreeSet,
     future::pending,
+    hash::BuildHasher,
     rc::Rc,
     time::Duration,
 };
@@ -66,6 +71,11 @@ const PAUSES: [Duration; 2] = [Duration::from_secs(1), Duration::from_secs(60)];
 const RETRY_MIN: Duration = Duration::from_millis(100);
 /// A server's notifications make the gateway list its tools no more often than this.
 const RELIST_PAUSE: Duration = Duration::from_secs(10);
+/// How often a stream is soon requested again from a server that still has the session's last one.
+const CONFLICTS_MAX: u32 = 5;
+
+/// Delays the acknowledgement until one server has replied.
+type Starting<'a> = Option<RwLockReadGuard<'a, ()>>;
 
 struct Subscription {
     out: EventSender,
@@ -128,13 +138,7 @@ pub async fn open(
         };
         if !uris.is_empty() {
             let members = Members::new(&worker, &current, &client);
-            let owners = Box::pin(Owners::fetch(&members, false)).await;
-            let owned = uris
-                .into_iter()
-                .map(async |uri| Some((owners.of(&members, &uri).await?, uri)));
-            let owned = join_all(owned).await.into_iter().flatten();
-            (subscription.resources)
-                .extend(owned.filter(|(server, _)| may_subscribe(&current, server)));
+            subscription.resources = apart(|| with_owners(members, uris)).await;
         }
         subscription.run(&worker, &client, current.into()).await;
     });
@@ -142,6 +146,14 @@ pub async fn open(
         let _ = is_ready.await;
     }
     response
+}
+
+/// The resources that the caller may subscribe to, each after the name of its server.
+async fn with_owners(members: Members<'_>, uris: BTreeSet<String>) -> Vec<(String, String)> {
+    let owners = Box::pin(Owners::fetch(&members, false)).await;
+    let owned = (uris.into_iter()).map(async |uri| Some((owners.of(&members, &uri).await?, uri)));
+    let owned = join_all(owned).await.into_iter().flatten();
+    Vec::from_iter(owned.filter(|(server, _)| may_subscribe(members.context, server)))
 }
 
 /// Whether the caller's policy lets it hear of changes to a server's resources.
@@ -156,6 +168,21 @@ fn may_subscribe(context: &RequestContext, server: &str) -> bool {
         .is_some_and(|policy| policy.is_shadow() || !policy.names_as_denied("resources/subscribe"))
 }
 
+/// Whether a session's stream waits for this server's. A Legacy HTTP server that has listed would
+/// drop a change that it announced before its stream is open.
+fn delays_head(members: &Members<'_>, binding: &Binding) -> bool {
+    let server = &binding.server;
+    members.own(binding).is_some()
+        || server.http().is_some()
+            && members.worker.shared.sessions.profile(server).is_legacy()
+            && members.last(binding, ListKind::Tools).is_some()
+}
+
+/// Stands for everything that the caller's list of a server depends on, which is too much to keep.
+fn list_digest(members: Members<'_>, binding: &Binding) -> u64 {
+    FixedState::default().hash_one(members.shared_key(binding, ListKind::Tools))
+}
+
 /// Waits for a view in which the caller has other servers or policies here.
 async fn next_change(members: Members<'_>) -> Box<RequestContext> {
     let outline = |context: &RequestContext| {
@@ -163,7 +190,7 @@ async fn next_change(members: Members<'_>) -> Box<RequestContext> {
         let keys: Vec<_> = members
             .all()
             .iter()
-            .map(|binding| members.shared_key(binding, ListKind::Tools))
+            .map(|binding| list_digest(members, binding))
             .collect();
         (keys, members.searches())
     };
@@ -196,27 +223,27 @@ impl Subscription {
     /// Follows the caller's servers until the session ends. A new view interrupts only those whose part of it has changed,
     /// because an HTTP server drops what it sends while its stream is closed.
     async fn run(&self, worker: &Rc<Worker>, client: &ClientInfo, mut current: Rc<RequestContext>) {
-        let mut followed: Vec<(ListId, AbortHandle)> = Vec::new();
+        let mut followed: Vec<(u64, AbortHandle)> = Vec::new();
         let mut following = FuturesUnordered::new();
         loop {
             let members = Members::new(worker, &current, client);
             let mut earlier = std::mem::take(&mut followed);
             let mut added = Vec::new();
             for binding in members.all() {
-                let key = members.shared_key(binding, ListKind::Tools);
+                let key = list_digest(members, binding);
                 match earlier.iter().position(|(known, _)| *known == key) {
                     Some(at) => followed.push(earlier.swap_remove(at)),
-                    None => added.push(key),
+                    None => added.push((key, binding.server.name.clone())),
                 }
             }
             earlier.iter().for_each(|(_, handle)| handle.abort());
-            for key in added {
-                let (context, server) = (current.clone(), key.server.clone());
+            for (key, server) in added {
+                let context = current.clone();
                 let starting = self.starting.try_read().ok();
                 let (follower, handle) = abortable(async move {
                     let members = Members::new(worker, &context, client);
                     if let Some(binding) = members.get(&server) {
-                        self.follow(members, binding, starting).await;
+                        self.follow(&members, binding, starting).await;
                     }
                 });
                 following.push(follower);
@@ -226,10 +253,10 @@ impl Subscription {
             let changed = tokio::select! {
                 changed = next_change(members) => changed,
                 () = self.until_session_ends(members) => return,
-                _ = async { tokio::join!(all, self.acknowledge(), pending::<()>()) } => return,
+                _ = async { tokio::join!(all, apart(|| self.acknowledge()), pending::<()>()) } => return,
             };
             current = changed.into();
-            self.acknowledge().await;
+            apart(|| self.acknowledge()).await;
             self.all_changed().await;
         }
     }
@@ -278,63 +305,83 @@ impl Subscription {
         }
     }
 
-    async fn follow(
-        &self,
-        members: Members<'_>,
-        binding: &Binding,
-        mut starting: Option<RwLockReadGuard<'_, ()>>,
-    ) {
-        let listening = async move {
-            let Some(session) = &members.client.session else {
-                return self.listen(members, binding, &mut starting).await;
-            };
-            let sessions = &members.worker.shared.sessions;
-            let mut connections = sessions.connections(session);
-            session::look_for_own(&members, binding).await;
-            starting.take_if(|_| members.own(binding).is_none());
-            let listening = async {
-                if members.shares_roots(binding) {
-                    Box::pin(members.fetch(binding, ListKind::Tools)).await;
-                }
-                // That list may have shown that the server has no sessions.
-                if !members.shares_roots(binding) {
-                    self.listen(members, binding, &mut starting).await;
-                }
-            };
-            // Once the session has a connection of its own, its stream must keep that one open, and hear all that it sends.
-            tokio::select! {
-                biased;
-                _ = connections.wait_for(|()| members.own(binding).is_some()) => {}
-                () = listening.then(|()| pending()) => {}
-            }
-            let _open =
-                sessions.keep_open(session, &account::scope(members.context, &binding.server));
-            Box::pin(self.pass_own_stream(members, binding, session, starting)).await
-        };
+    async fn follow(&self, members: &Members<'_>, binding: &Binding, starting: Starting<'_>) {
         if members.lacks_session(binding) != Some(true) {
-            tokio::join!(listening, self.announce_if_late(members, binding));
+            let late = apart(|| self.announce_if_late(members, binding));
+            tokio::join!(self.follow_connections(members, binding, starting), late);
         }
+    }
+
+    /// Listens on the shared connection until the session has its own, and then on that one.
+    async fn follow_connections(
+        &self,
+        members: &Members<'_>,
+        binding: &Binding,
+        mut starting: Starting<'_>,
+    ) {
+        let Some(session) = &members.client.session else {
+            return Box::pin(self.listen(members, binding, &mut starting)).await;
+        };
+        let sessions = &members.worker.shared.sessions;
+        let mut connections = sessions.connections(session);
+        apart(|| session::look_for_own(members, binding)).await;
+        starting.take_if(|_| !delays_head(members, binding));
+        // The stream must keep the session's own connection open, and hear all that it sends.
+        tokio::select! {
+            biased;
+            _ = connections.wait_for(|()| members.own(binding).is_some()) => {}
+            () = Box::pin(self.listen_until_called(members, binding, &mut starting)) => {}
+        }
+        let _open = sessions.keep_open(session, &account::scope(members.context, &binding.server));
+        Box::pin(self.pass_own_stream(members, binding, session, starting)).await
+    }
+
+    async fn listen_until_called(
+        &self,
+        members: &Members<'_>,
+        binding: &Binding,
+        starting: &mut Starting<'_>,
+    ) {
+        if members.shares_roots(binding) {
+            // The server may ask for the roots, which the client answers only after the head.
+            drop(starting.take());
+            Box::pin(members.fetch(binding, ListKind::Tools)).await;
+        }
+        // That list may have shown that the server has no sessions.
+        if !members.shares_roots(binding) {
+            self.listen(members, binding, starting).await;
+        }
+        drop(starting.take());
+        pending().await
     }
 
     /// Passes on the stream of the session's own connection, and resumes it whenever it ends.
     async fn pass_own_stream(
         &self,
-        members: Members<'_>,
+        members: &Members<'_>,
         binding: &Binding,
         session: &Session,
-        mut starting: Option<RwLockReadGuard<'_, ()>>,
+        mut starting: Starting<'_>,
     ) {
         let server = &*binding.server.name;
         let sessions = &members.worker.shared.sessions;
         let mut connections = sessions.connections(session);
         let mut pause = PAUSES[0];
+        let mut conflicts = 0;
         while let Some(mut context) = members.context_at(server) {
             let began = clock::tokio_instant();
             context.headers.remove(FieldName::LastEventId);
             if let Some(event) = self.cursor.borrow().last(server) {
                 context.headers.insert(FieldName::LastEventId, event);
             }
-            let reply = members.send(context, Request::Stream(Method::GET)).await;
+            let reply = apart(|| members.send(context, Request::Stream(Method::GET))).await;
+            // The bridge that has listed in this session has closed its stream only just now.
+            if reply.status == StatusCode::CONFLICT && conflicts < CONFLICTS_MAX {
+                conflicts += 1;
+                drop(reply);
+                sleep(RETRY_MIN).await;
+                continue;
+            }
             sessions.note_followed(session, &account::scope(members.context, &binding.server));
             drop(starting.take());
             // After a refusal, a connection that a call has opened meanwhile is reason to ask again at once.
@@ -345,7 +392,7 @@ impl Subscription {
             match reply.status {
                 StatusCode::OK => {
                     retry = self
-                        .pass_events(members, binding, messages(reply, members.context))
+                        .pass_events(members, binding, &mut messages(reply, members.context))
                         .await
                 }
                 // The server has no such stream, or does not know that event any more.
@@ -368,9 +415,9 @@ impl Subscription {
     /// Returns after which time the server wants its stream to be resumed, if it has said so.
     async fn pass_events(
         &self,
-        members: Members<'_>,
+        members: &Members<'_>,
         binding: &Binding,
-        mut events: Messages,
+        events: &mut Messages,
     ) -> Option<Duration> {
         let server = &*binding.server.name;
         loop {
@@ -400,74 +447,8 @@ impl Subscription {
         }
     }
 
-    /// Listens to one server on the shared connection, and again whenever its stream ends.
-    async fn listen(
-        &self,
-        members: Members<'_>,
-        binding: &Binding,
-
-        starting: &mut Option<RwLockReadGuard<'_, ()>>,
-    ) {
-        let (server, listings) = (&*binding.server.name, &members.worker.shared.listings);
-        // Streams have turns of their own: many may wait for one server that hangs, and no list must wait for them.
-        let reader = format!("{} listens", members.context.caller.grant.id);
-        let (mut pause, mut has_gap) = (PAUSES[0], false);
-        while Members::may(binding, LISTEN) {
-            let (began, params) = (clock::tokio_instant(), self.params(Some(server)));
-            let turn = listings.turn(&reader).await;
-            let mut messages = members.request(server, false, LISTEN, &params).await;
-            drop(turn);
-            while let Some(messages) = &mut messages
-                && let Ok(Some(message)) = messages.next().await
-            {
-                drop(starting.take());
-                let message = Object::read(&message).unwrap_or_default();
-                match message.text("method").as_deref() {
-                    Some(ACKNOWLEDGED) if has_gap => self.all_changed().await,
-                    Some(method) => self.pass(members, binding, method, &message).await,
-                    None if message.child("error").get("code") == Some(b"-32601") => return,
-                    None => {}
-                }
-            }
-            has_gap = true;
-            if clock::since(began) > PAUSES[1] {
-                pause = PAUSES[0];
-            }
-            sleep(pause).await;
-            pause = PAUSES[1].min(pause * 2);
-        }
-    }
-
-    /// Only what the client wants, and of resources only the server's own.
-    async fn pass(
-        &self,
-        members: Members<'_>,
-        binding: &Binding,
-        method: &str,
-        notification: &Object<'_>,
-    ) {
-        let uri = notification.child("params").text("uri").unwrap_or_default();
-        if self.changes.iter().any(|change| change.2 == method) {
-            self.notify(&mcp::notification(method, &json!({}))).await;
-            let asked = members
-                .worker
-                .shared
-                .listings
-                .asked(&members.key(binding, ListKind::Tools));
-            if asked.is_none_or(|asked| clock::since(asked) > RELIST_PAUSE) {
-                self.announce_if_late(members, binding).await;
-            }
-        } else if method == "notifications/resources/updated"
-            && self.resources.iter().any(|(server, subscribed)| {
-                *binding.server.name == **server && bridge::is_within(&uri, subscribed)
-            })
-        {
-            self.notify(&notification.to_json()).await;
-        }
-    }
-
     /// A server that is late is missing from the client's list, whichever node has made that.
-    async fn announce_if_late(&self, members: Members<'_>, binding: &Binding) {
+    async fn announce_if_late(&self, members: &Members<'_>, binding: &Binding) {
         let (began, mut pause) = (clock::tokio_instant(), PAUSES[0]);
         let (listings, key) = (
             &members.worker.shared.listings,

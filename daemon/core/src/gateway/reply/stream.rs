@@ -1,12 +1,14 @@
 //! Event streams: each event goes on as soon as it is complete, checked by the active view.
 
 mod account;
+mod bridge_changes;
 mod changes;
 mod end;
 mod framing;
 mod interrupts;
 mod waits;
 
+pub use bridge_changes::BridgeChanges;
 pub use framing::Framing;
 
 use super::inspect::{self, ReadAside};

@@ -219,6 +219,8 @@ impl Messages {
                     });
                 }
             }
+            // A stream that waits keeps no room for the events that have passed.
+            self.events.shrink_to_fit();
             self.count(Growth::Small).await?;
             let chunk = if self.undecoded.is_empty() {
                 self.chunks.next().await

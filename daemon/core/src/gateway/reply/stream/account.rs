@@ -3,7 +3,10 @@
 
 use crate::{
     base::{clock, heap::rarely, view::HttpTarget},
-    gateway::exchange::Exchange,
+    gateway::{
+        exchange::Exchange,
+        request::{access::Caller, state::SharedState},
+    },
 };
 use std::time::{Duration, Instant};
 use tokio::time::timeout;
@@ -23,21 +26,31 @@ impl AccountWatch {
         if !decision.kind.is_endless() || !decision.path.reaches_server {
             return false;
         }
-        let upstream = decision.caller.upstream.as_ref();
+        let opened_ms = exchange.recorder.record().unix_ms;
+        self.has_changed(decision.shared(), &decision.caller, opened_ms)
+            .await
+    }
+
+    pub(super) async fn has_changed(
+        &mut self,
+        shared: &SharedState,
+        caller: &Caller,
+        opened_ms: u64,
+    ) -> bool {
+        let upstream = caller.upstream.as_ref();
         match upstream.and_then(|(server, _)| server.http()) {
             Some(target) if target.auth.iter().any(|auth| auth.is_stored()) => {
-                rarely(|| self.look(exchange, target)).await
+                rarely(|| self.look(shared, target, opened_ms)).await
             }
             Some(_) | None => false,
         }
     }
 
-    async fn look(&mut self, exchange: &Exchange, target: &HttpTarget) -> bool {
+    async fn look(&mut self, shared: &SharedState, target: &HttpTarget, opened_ms: u64) -> bool {
         if (self.looked_at).is_some_and(|at| clock::since(at) < LOOK_PAUSE) {
             return false;
         }
-        let opened_ms = exchange.recorder.record().unix_ms;
-        let credentials = &exchange.decision.shared().credentials;
+        let credentials = &shared.credentials;
         let has_changed = timeout(LOOK_PAUSE, credentials.has_changed(target, opened_ms)).await;
         self.looked_at = Some(clock::instant());
         has_changed.unwrap_or(false)
