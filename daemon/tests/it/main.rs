@@ -77,6 +77,7 @@ mod room;
 mod rules;
 mod schema_spellings;
 mod server_health;
+mod server_streams;
 mod service;
 mod sessions;
 mod shutdown;
