@@ -228,6 +228,7 @@ async fn answer(
     recorder.answered(&reply);
     let mut response = respond(reply);
     if let Some(session) = session {
+        shared.sessions.note_beginning(&session);
         let id = session.seal(shared.holder(&context.caller, context.now));
         response.headers.insert(FieldName::McpSessionId, &id);
     }

@@ -209,7 +209,12 @@ impl Sessions {
     ) -> Result<Option<Whereabouts>, Unavailable> {
         // Another node may have renewed what this one has found lost.
         let mut was_lost = slot.state().phase() == Phase::Lost;
-        if self.usable(slot, access).is_none() {
+        if let Some(session) = owner.session()
+            && !slot.is_shared
+            && self.witnessed.lacks_record(session, slot.key.id)
+        {
+            self.witnessed.note_opening(session, slot.key.id);
+        } else if self.usable(slot, access).is_none() {
             slot.read(&self.peers).await;
         }
         if self.usable(slot, access).is_none() {

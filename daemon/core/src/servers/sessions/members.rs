@@ -49,6 +49,13 @@ impl LastKey {
 }
 
 impl Sessions {
+    /// Notes a session whose id its client is about to get.
+    pub(crate) fn note_beginning(&self, session: &Session) {
+        if !self.peers.are_possible() {
+            self.witnessed.begin(session);
+        }
+    }
+
     /// Whether the session has had a connection of its own to this server, as far as this node knows.
     pub fn has_own(&self, session: &Session, server: &str) -> bool {
         let slot = self.slots.get(&key(session, server));
@@ -75,7 +82,8 @@ impl Sessions {
         }
         let owner = ConnectionOwner::Member(session, &[]);
         let key = location_key(access.grant, owner.key(access));
-        if self.peers.location(key).await.is_some() {
+        if !self.witnessed.lacks_record(session, key.id) && self.peers.location(key).await.is_some()
+        {
             self.current(owner, access).await;
             self.tell_streams(session);
         }
@@ -241,7 +249,9 @@ impl Sessions {
         owner: &GrantId,
         endpoint: &ServerName,
     ) -> bool {
-        if is_end_recorded(location_key(owner, session.key), &self.peers).await {
+        if !self.witnessed.lacks_record(session, session.key)
+            && is_end_recorded(location_key(owner, session.key), &self.peers).await
+        {
             self.note_end(session, owner, endpoint, None).await;
         }
         self.has_ended(session)
@@ -257,6 +267,7 @@ impl Sessions {
     ) {
         let slot = self.session_slot(session, owner, endpoint);
         slot.state().set(Located::ended());
+        self.witnessed.end(session);
         self.tell_streams(session);
         if let Some(life) = life {
             slot.write(Located::ended(), &self.peers, life).await;

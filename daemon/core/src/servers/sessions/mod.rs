@@ -20,6 +20,7 @@ mod retired;
 mod room;
 mod settings;
 mod slot;
+mod witnessed;
 
 pub use claims::Claims;
 pub(crate) use detached::{CutStanding, Registration};
@@ -233,6 +234,7 @@ pub struct Sessions {
     pub detached: detached::DetachedCalls,
     following: forgotten::FollowingProcess,
     moved: moved::MovedSessions,
+    witnessed: witnessed::WitnessedSessions,
     abandoned: listing::AbandonedSessions,
     claim_turns: Arc<claims::Turns>,
     peers: Arc<Peers>,
@@ -252,6 +254,7 @@ impl Sessions {
             detached: Default::default(),
             following: Default::default(),
             moved: Default::default(),
+            witnessed: Default::default(),
             abandoned: Default::default(),
             claim_turns: Arc::default(),
             peers,
@@ -425,8 +428,10 @@ impl Sessions {
                 state.used = now;
             }
             slot.left_at(&mut state);
- slot.save_settings(&mut state, &self.peers);
- if slot.in_flight() == 0 { drop(self.take_if_left(slot, &mut state)); }
+            slot.save_settings(&mut state, &self.peers);
+            if slot.in_flight() == 0 {
+                drop(self.take_if_left(slot, &mut state));
+            }
             let idle = now.saturating_duration_since(state.used);
             if slot.is_shared
                 && idle >= view.bounds.session_idle
@@ -434,8 +439,8 @@ impl Sessions {
             {
                 // Whoever comes after this long is taken for a new client, which has nothing to lose.
                 state.replace_usage(Usage::Used, Usage::Presumed);
- state.listers = listing::Listers::Unknown;
- state.replace_usage(Usage::Restarted, Usage::Unused);
+                state.listers = listing::Listers::Unknown;
+                state.replace_usage(Usage::Restarted, Usage::Unused);
             }
             if state.holds_any() {
                 let is_allowed = (slot.grant.iter()).all(|grant| has_access(grant, &slot.server));
