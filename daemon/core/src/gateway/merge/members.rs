@@ -33,7 +33,7 @@ use proto::{
     http1::FieldName,
     mcp::{self, APPS_EXTENSION, Capabilities, Description, Era, TASKS_EXTENSION, bridge},
     policy::Denial,
-    scan::{Envelope, Object, repair},
+    scan::{Envelope, Object},
 };
 use serde_json::{Value, json};
 use std::{rc::Rc, sync::Arc};
@@ -464,7 +464,7 @@ impl<'a> Members<'a> {
         } else if !may_be_busy {
             listings.expect_answer(server, method, clock::tokio_instant());
         }
-        response.map(|response| repair::text(&response).unwrap_or(response))
+        response
     }
 
     /// Adds all pages to the listing. An error says why the rest is missing.

@@ -133,7 +133,7 @@ pub async fn response(
 ) -> Result<Option<Vec<u8>>, String> {
     while let Some(message) = reply.next().await.map_err(|error| error.detail)? {
         if reply.is_response(&message) {
-            return Ok(Some(message));
+            return Ok(Some(scan::repair::text(&message).unwrap_or(message)));
         }
         // A server may announce a change with each list, and the client would never stop listing.
         let method = Object::read(&message).and_then(|message| message.text("method"));
@@ -286,7 +286,6 @@ async fn tasks_at(
         let reply = reply.ok_or_else(|| "the grant no longer has it".to_owned())?;
         let response = response(members, reply).await;
         let response = response?.unwrap_or_default();
-        let response = scan::repair::text(&response).unwrap_or(response);
         let response = Object::read(&response).unwrap_or_default();
         let Some(page) = page_in(&response, &binding.server)? else {
             return Ok(None);
