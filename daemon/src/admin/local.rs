@@ -41,13 +41,15 @@ pub trait LocalRules {
     /// Whether an exception for the tool of an approval would let any code run.
     fn frees_any_code(&self, approval: &str) -> Result<bool, AdminError>;
 
-    /// What will happen to each tool of a server.
-    fn outlook(&self, server: &str) -> Result<ServerOutlook, AdminError>;
+    /// What will happen to each tool of a server, at one of its targets or else at the first.
+    fn outlook(&self, server: &str, target_key: Option<&str>) -> Result<ServerOutlook, AdminError>;
 
     /// Changes the file of a server, or says why that would not have the wanted effect.
+    /// No exception is given without a target.
     fn change_rules(
         &self,
         server: &str,
+        target_id: Option<&str>,
         change: &RuleChange,
         any_code_confirmed: bool,
     ) -> Result<(), AdminError>;

@@ -3,7 +3,10 @@
 mod output;
 mod reader;
 
-use super::status::Gateway;
+use super::{
+    import::{ProtectedServer, overview},
+    status::Gateway,
+};
 use crate::audit::read::{Cursor, Group, Totals, when};
 use clap::ValueEnum as _;
 use output::{Form, Output};
@@ -99,6 +102,23 @@ pub struct AuditArgs {
     gateway: Gateway,
 }
 
+impl AuditArgs {
+    fn reads_wraps(&self) -> bool {
+        self.wrap || self.files.is_empty() && self.state.is_none() && self.gateway.reads_protected()
+    }
+
+    fn protected_server(&self) -> Option<ProtectedServer> {
+        overview::by_full_name(self.server.as_deref().filter(|_| self.reads_wraps())?)
+    }
+
+    /// The name that the records of `--server` have.
+    fn recorded_server(&self) -> Option<String> {
+        self.protected_server()
+            .map(|own| own.name)
+            .or_else(|| self.server.clone())
+    }
+}
+
 /// As RFC 3339, so that all pages and all nodes mean the same moment.
 fn time(text: &str) -> Result<String, String> {
     when::parse(text, &when::zone()).map(rfc3339)
@@ -129,7 +149,7 @@ fn list(args: &AuditArgs, reader: &Reader<'_>, output: &mut Output) -> anyhow::R
     let mut query = GetAudit {
         grant: args.grant.clone(),
         person: args.person.clone(),
-        server: args.server.clone(),
+        server: args.recorded_server(),
         tool: args.tool.clone(),
         denied: args.denied,
         failed: args.failed,
@@ -207,7 +227,7 @@ fn count(args: &AuditArgs, reader: &Reader<'_>, output: &mut Output) -> anyhow::
         by: by.join(","),
         grant: args.grant.clone(),
         person: args.person.clone(),
-        server: args.server.clone(),
+        server: args.recorded_server(),
         tool: args.tool.clone(),
         denied: args.denied,
         failed: args.failed,

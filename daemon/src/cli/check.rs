@@ -14,7 +14,7 @@ mod trial;
 use self::cluster::ClusterResources;
 use self::findings::Findings;
 use super::{
-    import::overview::RuleFile,
+    import::overview::{RuleFile, unused_policies},
     schema::{self, SchemaFile},
     status::Gateway,
 };
@@ -123,7 +123,11 @@ pub fn run(mut args: CheckArgs) -> anyhow::Result<ExitCode> {
     if !args.files.iter().any(|path| path.is_dir()) {
         args.files.extend(args.config.take());
     }
+    let mut out = Findings::new(args.json);
     if args.files.is_empty() && !args.asks_more() && Gateway::configured(None).reads_protected() {
+        for warning in unused_policies()? {
+            out.remark("warning", warning);
+        }
         args.files
             .extend(RuleFile::all()?.into_iter().map(|file| file.path));
         if args.files.is_empty() {
@@ -149,7 +153,6 @@ pub fn run(mut args: CheckArgs) -> anyhow::Result<ExitCode> {
         "--against compares one file with another: give one"
     );
     let mut fine = true;
-    let mut out = Findings::new(args.json);
     for path in &args.files {
         fine &= match check(&mut out, path, &args) {
             Err(error) if args.json => {

@@ -77,7 +77,7 @@ enum ListSource {
     /// A gateway's URL shows definitions with prefixes and overrides, and judges by the originals.
     GatewayUrl,
     /// The pins of a protected server, whose rules are known too.
-    Protected(ServerOutlook),
+    Protected(Box<ServerOutlook>),
 }
 
 /// Runs `tollgate tools`.
@@ -112,6 +112,9 @@ pub fn run(args: &ToolsArgs) -> anyhow::Result<ExitCode> {
             described
         });
         let mut all = serde_json::json!({ "tools": Value::from_iter(described) });
+        if let Some(outlook) = outlook {
+            all["target"] = serde_json::json!(outlook.target);
+        }
         if is_gateway_url {
             all["note"] = format!("these risks are not the gateway's: {SEE_ENFORCED}").into();
         }
@@ -203,12 +206,8 @@ impl ToolsArgs {
                 ListSource::Final,
             ),
             (Some(name), None) if Gateway::configured(self.config.clone()).reads_protected() => {
-                let server = overview::server(name)?;
-                let tools = server
-                    .tools()
-                    .with_context(|| format!("the tools of {name} are not known"))?;
-                let outlook = server.outlook(&tools)?;
-                (as_shown(tools), ListSource::Protected(outlook))
+                let (tools, outlook) = overview::tools(name)?;
+                (as_shown(tools), ListSource::Protected(outlook.into()))
             }
             (Some(name), None) => self.list_named(name)?,
         };

@@ -31,10 +31,26 @@ pub struct ServerOutlook {
     pub masks_in_force: Vec<String>,
     /// The policies that apply, the server's own first.
     pub files: Vec<String>,
-    /// Where it was last started. `tools` has the exceptions of that start.
-    pub project: Option<String>,
+    /// What this outlook is about. `None`: the server's entry has never been found.
+    pub target: Option<ListedTarget>,
+    /// The targets among which that one was chosen.
+    pub targets: Vec<ListedTarget>,
     pub tools: Vec<ToolOutlook>,
     pub exceptions: Vec<ListedException>,
+}
+
+/// An entry in a client's file, with the values that its client has last given it.
+#[derive(Clone, Debug, PartialEq, Serialize)]
+pub struct ListedTarget {
+    /// It stays when the entry's values change, so a link has this.
+    pub key: String,
+    /// It changes with those values, so a request for a change has this.
+    pub id: String,
+    pub client: String,
+    pub project: Option<String>,
+    pub file: String,
+    /// Its client has started it outside its project.
+    pub is_outside: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize)]

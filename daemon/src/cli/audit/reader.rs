@@ -40,8 +40,9 @@ pub(super) enum Reader<'a> {
 impl<'a> Reader<'a> {
     pub(super) fn new(args: &'a AuditArgs) -> anyhow::Result<Self> {
         let mut directories: Vec<PathBuf> = args.state.iter().cloned().collect();
-        let names_none = args.files.is_empty() && args.state.is_none();
-        if args.wrap || names_none && args.gateway.reads_protected() {
+        if let Some(server) = args.protected_server() {
+            directories.push(server.state());
+        } else if args.reads_wraps() {
             let used = all_states()
                 .into_iter()
                 .filter(|states| !trails_in(states).is_empty());

@@ -5,7 +5,8 @@
 //! `plan` or `undo` collects all changes, which are written together or not at all.
 //!
 //! When a client starts such an entry, `located` finds it in its file, `registry` says whose rules
-//! apply, and `rules` reads them. `admin` shows all of them to the dashboard.
+//! apply, and `rules` reads them. `targets` foresees that for each entry, `named` chooses among
+//! them for a command, and `admin` shows them to the dashboard.
 
 mod admin;
 mod allow;
@@ -16,10 +17,12 @@ mod exceptions;
 mod first_format;
 mod guarded;
 mod located;
+mod named;
 mod outlook;
 pub(in crate::cli) mod overview;
 mod plan;
 mod plan_rules;
+mod policy_folder;
 mod program;
 mod registry;
 mod remote;
@@ -28,6 +31,7 @@ mod rules;
 mod server;
 mod server_file;
 mod survey;
+mod targets;
 mod undo;
 
 pub(in crate::cli) use admin::WrapAdmin;

@@ -23,13 +23,20 @@ pub(in crate::console) fn router() -> Router {
 #[derive(Deserialize)]
 struct ServerForm {
     name: String,
+    /// The id of the target that the page has shown.
+    target: Option<String>,
     #[serde(default)]
     confirmed: bool,
 }
 
 async fn apply(visit: &Visit, change: RuleChange, done: String) -> Reply {
-    let ServerForm { name, confirmed } = visit.form()?;
-    let changed = visit.local(move |local| local.change_rules(&name, &change, confirmed));
+    let ServerForm {
+        name,
+        target,
+        confirmed,
+    } = visit.form()?;
+    let changed =
+        visit.local(move |local| local.change_rules(&name, target.as_deref(), &change, confirmed));
     visit.go_back(changed.await.map(|()| done))
 }
 
@@ -39,10 +46,12 @@ async fn set_outcome(visit: Visit) -> Reply {
         tool: String,
         outcome: Outcome,
     }
-    let ServerForm { name, confirmed } = visit.form()?;
+    let ServerForm {
+        name, confirmed, ..
+    } = visit.form()?;
     let Form { tool, outcome } = visit.form()?;
     if outcome == Outcome::Passes && !confirmed {
-        let tools = outlook(&visit, &name).await?.tools;
+        let tools = outlook(&visit, &name, None).await?.tools;
         if tools
             .iter()
             .any(|own| own.name == tool && own.runs_any_code)

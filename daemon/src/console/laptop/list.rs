@@ -1,6 +1,6 @@
 //! The protected servers, each with the tools that do not simply pass, and the unprotected ones.
 
-use super::{outlook, tally, unprotected_card};
+use super::{outlook, tally, target_name, unprotected_card};
 use crate::console::{
     Page, Reply, Section, Visit, resources, servers,
     ui::{
@@ -25,7 +25,7 @@ pub(in crate::console) async fn show(visit: Visit) -> Reply {
             found
                 .resources
                 .iter()
-                .map(|server| outlook(&visit, &server.name))
+                .map(|server| outlook(&visit, &server.name, None))
         ),
         visit.call(GetHealth::default()),
         visit.local(|local| local.unprotected()),
@@ -43,7 +43,7 @@ pub(in crate::console) async fn show(visit: Visit) -> Reply {
                 }
                 @match outlook {
                     Ok(outlook) => (rule_cells(outlook)),
-                    Err(_) => { td.muted { "Its rules cannot be read." } td.wide {} }
+                    Err(_) => { td.muted { "Its page says what to do." } td.wide {} }
                 }
                 td { (servers::state(server, health, false)) }
             }
@@ -89,6 +89,7 @@ fn rule_cells(outlook: &ServerOutlook) -> Markup {
         td.fill {
             @if outlook.tools.is_empty() { span.muted { "Not known before its first start" } }
             div.outcomes { (tally(outlook)) }
+            @if let [first, _, ..] = &outlook.targets[..] { span.clip.muted.small { "For " (target_name(first)) } }
             @if !asking.is_empty() { span.clip.muted.small.wide { "Asks about " (ui::text(&asking.join(", "))) } }
         }
         td.wide {

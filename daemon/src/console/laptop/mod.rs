@@ -17,7 +17,7 @@ use super::{
 };
 use crate::admin::Unprotected;
 use maud::{Markup, html};
-use proto::policy::outlook::{Outcome, ServerOutlook};
+use proto::policy::outlook::{ListedTarget, Outcome, ServerOutlook};
 
 const OUTCOMES: [Outcome; 3] = [Outcome::Passes, Outcome::Asks, Outcome::Denied];
 
@@ -29,9 +29,15 @@ fn tone(outcome: Outcome) -> Tone {
     }
 }
 
-async fn outlook(visit: &Visit, server: &str) -> Result<ServerOutlook, Failure> {
+async fn outlook(
+    visit: &Visit,
+    server: &str,
+    entry: Option<String>,
+) -> Result<ServerOutlook, Failure> {
     let server = server.to_owned();
-    visit.local(move |local| local.outlook(&server)).await
+    visit
+        .local(move |local| local.outlook(&server, entry.as_deref()))
+        .await
 }
 
 /// How many tools have each outcome.
@@ -54,6 +60,13 @@ fn client_in(client: &str, project: Option<&str>) -> Markup {
     html! {
         (ui::text(client))
         @if let Some(path) = project { " in " span title=(ui::text(path)) { (ui::text(words::folder(path))) } }
+    }
+}
+
+fn target_name(target: &ListedTarget) -> Markup {
+    html! {
+        (client_in(&target.client, target.project.as_deref()))
+        @if target.is_outside { ", started outside it" }
     }
 }
 

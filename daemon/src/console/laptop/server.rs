@@ -1,6 +1,6 @@
 //! One protected server: what will happen to each tool, its exceptions, and its masks.
 
-use super::{OUTCOMES, client_in, outlook, tally, tone};
+use super::{OUTCOMES, client_in, outlook, tally, target_name, tone};
 use crate::{
     console::{
         Failure, Page, Reply, Section, Visit, activity,
@@ -32,12 +32,17 @@ use proto::{
 const OFFERS_MAX: usize = 3;
 
 pub(in crate::console) async fn show(visit: Visit) -> Reply {
-    let resources::Named { name } = visit.query()?;
+    #[derive(serde::Deserialize)]
+    struct Query {
+        name: String,
+        entry: Option<String>,
+    }
+    let Query { name, entry } = visit.query()?;
     let listing: Listing = visit.query()?;
     let (server, _) = resources::one(&visit, Kind::Server, &name).await?;
     let name = &server.name;
     let (outlook, tools, health, calls, recent) = tokio::join!(
-        outlook(&visit, name),
+        outlook(&visit, name, entry),
         visit.call(GetTools {
             server: name.clone(),
             search: listing.text(),
@@ -63,6 +68,7 @@ pub(in crate::console) async fn show(visit: Visit) -> Reply {
         @match &outlook {
             Ok(outlook) => {
                 @let cards = RuleCards { visit: &visit, server: name, outlook };
+                @if outlook.targets.len() > 1 { (cards.targets()) }
                 div.columns.aside #rules {
                     (cards.tools(&listing, &tools))
                     div.stack { (cards.exceptions(&calls.unwrap_or_default().lines)) (cards.masks()) }
@@ -84,9 +90,9 @@ pub(in crate::console) async fn show(visit: Visit) -> Reply {
 
 /// A card without controls, which stands beside the text of a server's policy.
 pub(in crate::console) async fn in_force(visit: &Visit, server: &str) -> Markup {
-    let body = match outlook(visit, server).await {
+    let body = match outlook(visit, server, None).await {
         Ok(outlook) => html! {
-            p.tally { (tally(&outlook)) }
+            (summary(&outlook))
             ul.items {
                 @for tool in outlook.tools.iter().filter(|tool| tool.outcome != Outcome::Passes) {
                     li {
@@ -107,6 +113,15 @@ pub(in crate::console) async fn in_force(visit: &Visit, server: &str) -> Markup 
         html! { a href=(servers::url(visit, server)) { "Change" } },
         body,
     )
+}
+
+fn summary(outlook: &ServerOutlook) -> Markup {
+    html! {
+        p.tally {
+            (tally(outlook))
+            @if let Some(target) = &outlook.target { span.push title=(ui::text(&target.file)) { "For " (target_name(target)) } }
+        }
+    }
 }
 
 fn exception(listed: &ListedException) -> Markup {
@@ -140,6 +155,19 @@ impl RuleCards<'_> {
         html! {
             form method="post" action=(visit.url(path)) data-in-place data-steady {
                 (visit.token()) (visit.return_here()) (hidden("name", self.server)) (fields)
+                @if let Some(target) = &self.outlook.target { (hidden("target", &target.id)) }
+            }
+        }
+    }
+
+    fn targets(&self) -> Markup {
+        html! {
+            nav.segments #entries aria-label="Entries of this server" {
+                @for target in &self.outlook.targets {
+                    @let url = self.visit.url_with("servers/show", &[("name", self.server), ("entry", &target.key)]);
+                    @let is_chosen = self.outlook.target.as_ref() == Some(target);
+                    a title=(ui::text(&target.file)) href=(url) aria-current=[is_chosen.then_some("true")] { (target_name(target)) }
+                }
             }
         }
     }
@@ -148,10 +176,7 @@ impl RuleCards<'_> {
         let outlook = self.outlook;
         let body = match tools {
             Ok(found) => html! {
-                p.tally {
-                    (tally(outlook))
-                    @if let Some(project) = &outlook.project { span.push { (client_in("As it last started", Some(project))) } }
-                }
+                (summary(outlook))
                 @if found.total == 0 { (ui::nothing("No tool is found.")) }
                 ul.items.next-calls {
                     @for tool in &found.tools {
@@ -167,7 +192,11 @@ impl RuleCards<'_> {
                 html! {},
             ),
         };
-        let search = listing.search("Search tools", hidden("name", self.server));
+        let kept = html! {
+            (hidden("name", self.server))
+            @if let Some(target) = &outlook.target { (hidden("entry", &target.key)) }
+        };
+        let search = listing.search("Search tools", kept);
         ui::card(
             "What happens to the next call",
             search,

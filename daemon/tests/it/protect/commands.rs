@@ -56,6 +56,8 @@ fn each_command_answers_without_a_gateway_and_says_what_it_has_read() {
         ("server list", &["demo active", "~/shop/.mcp.json"]),
         ("policy list", &["demo active ~/.config/tollgate/policies/"]),
         ("limits show", &["demo/echo/calls", " 1 5 20.0 %"]),
+        ("limits show demo@shop", &["demo/echo/calls"]),
+        ("audit --server demo@shop", &["delete_customer"]),
         ("limits show other", &["no counters in use match"]),
     ] {
         let said = answer(&laptop, line);
@@ -173,5 +175,29 @@ fn the_help_begins_with_the_commands_that_need_no_gateway() {
             "approvals",
             "audit"
         ]
+    );
+}
+
+#[test]
+fn status_knows_of_a_list_that_denies_a_server_before_or_after_protect() {
+    let list = json!({ "deniedMcpServers": [{ "serverCommand": ["notes"] }] }).to_string();
+    let laptop = Laptop::of(SHOP, &json!({ "demo": { "command": "notes" } }));
+    let settings = "home/.claude/settings.json";
+    laptop.write(settings, &list);
+    laptop.protect("--yes").unwrap();
+    assert_says(&answer(&laptop, "status"), "No server is protected");
+    laptop.write(settings, "{}");
+    laptop.protect("--yes").unwrap();
+    laptop.write(settings, &list);
+    assert_says(&answer(&laptop, "status"), "should not have been rewritten");
+}
+
+#[test]
+fn protect_shows_the_mistake_in_a_policy_on_a_line_of_its_own() {
+    let laptop = Laptop::protected();
+    fs::write(laptop.policy("home/shop"), "a: [").unwrap();
+    assert_says(
+        &laptop.protect("--yes").unwrap(),
+        "the policy cannot be used\n",
     );
 }

@@ -8,7 +8,7 @@ use support::{
     played::{self, Played, played},
     setups::{
         import::assert_says,
-        protect::{Laptop, SHOP, demo_entry},
+        protect::{Laptop, SHOP, demo_entry, target_field},
         rules::code,
     },
 };
@@ -35,9 +35,18 @@ fn outcome<'p>(page: &'p str, tool: &str) -> &'p str {
 
 /// Submits a form of the server's page.
 fn change(tab: &Tab, path: &str, fields: &[(&str, &str)]) -> String {
+    let page = tab.page(SERVER_PAGE);
     tab.submit(
         path,
-        &[&[("name", "demo"), ("return", SERVER_PAGE)], fields].concat(),
+        &[
+            &[
+                ("name", "demo"),
+                target_field(&page),
+                ("return", SERVER_PAGE),
+            ],
+            fields,
+        ]
+        .concat(),
     )
 }
 

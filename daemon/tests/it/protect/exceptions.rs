@@ -7,7 +7,7 @@ use support::{
     played::{Played, played},
     setups::{
         import::assert_says,
-        protect::{Laptop, SHOP},
+        protect::{Laptop, SHOP, target_field},
         rules::code,
     },
 };
@@ -78,25 +78,28 @@ fn a_misspelt_name_is_rejected_and_a_whole_shell_takes_a_second_step() {
     for (rest, why) in [
         ("run_comand", "did you mean `run_command`"),
         ("run_command --with comand=ls", "did you mean `command`"),
-        ("run_command", "--any-code"),
+        ("run_command", "Allow any code?"),
         (
             "run_command --with command=make --with-any cwd",
-            "--any-code",
+            "Allow any code?",
         ),
         ("run_command --any-code --yes", "cannot be used with"),
     ] {
         assert_says(
             &laptop
-                .answering("y", &format!("--allow demo/{rest}"))
+                .answering("y\nn", &format!("--allow demo/{rest}"))
                 .unwrap_err(),
             why,
         );
     }
     assert_eq!(run(&mut wrap, json!({ "command": "ls" })), "approval");
-    laptop
-        .answering("y", "--allow demo/run_command --any-code")
-        .unwrap();
-    assert_eq!(run(&mut wrap, json!({ "command": "ls" })), "runs");
+    for (answers, option) in [("y\ny", ""), ("y", "--any-code")] {
+        laptop
+            .answering(answers, &format!("--allow demo/run_command {option}"))
+            .unwrap();
+        assert_eq!(run(&mut wrap, json!({ "command": "ls" })), "runs");
+        laptop.protect("--revoke demo").unwrap();
+    }
 }
 
 #[test]
@@ -125,6 +128,7 @@ fn every_change_of_an_outcome_acts_and_keeps_the_tools_other_rules() {
     let rules = format!("tools:\n  get_settings:\n    confirm: [{{}}]\n    {limit}\n");
     fs::write(&file, format!("version: \"1\"\ndefault: deny\n{rules}")).unwrap();
     let dashboard = laptop.dashboard();
+    let page = dashboard.entry_page("demo", SHOP);
     for posture in ["ask", "open"] {
         laptop
             .protect(&format!("--yes --posture {posture}"))
@@ -135,6 +139,7 @@ fn every_change_of_an_outcome_acts_and_keeps_the_tools_other_rules() {
             ] {
                 let fields = [
                     ("name", "demo"),
+                    target_field(&page),
                     ("tool", tool),
                     ("outcome", outcome),
                     ("confirmed", "true"),
@@ -177,4 +182,15 @@ fn a_damaged_list_is_an_error_that_says_what_to_do() {
         fs::read_to_string(laptop.policy("home/shop")).unwrap(),
         policy
     );
+}
+
+#[test]
+fn an_exception_keeps_the_line_ends_and_the_byte_order_mark_of_its_file() {
+    let (laptop, _wrap, _server) = shell();
+    let file = laptop.policy("home/shop");
+    let text = "\u{feff}version: \"1\"\r\ndefault: allow # Mine.\r\n";
+    fs::write(&file, text).unwrap();
+    laptop.answering("y", "--unmask demo").unwrap();
+    laptop.protect("--revoke demo").unwrap();
+    assert_eq!(fs::read_to_string(&file).unwrap(), text);
 }

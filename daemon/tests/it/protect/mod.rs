@@ -9,3 +9,4 @@ mod remote;
 mod repositories;
 mod running;
 mod startup;
+mod targets;

@@ -12,9 +12,9 @@ use support::{
     },
 };
 
-const ALLOW: &str = "--allow demo/delete_customer";
+pub(super) const ALLOW: &str = "--allow demo/delete_customer";
 
-fn git(laptop: &Laptop, folder: &str, line: &str) {
+pub(super) fn git(laptop: &Laptop, folder: &str, line: &str) {
     let mut git = laptop.program_in(folder, "git");
     git.args(["-c", "user.name=Ana", "-c", "user.email=ana@example.com"]);
     let output = git.args(line.split(' ')).output().unwrap();
@@ -22,7 +22,7 @@ fn git(laptop: &Laptop, folder: &str, line: &str) {
 }
 
 /// Protects `demo` in a new repository, gives it these rules, and makes the first commit.
-fn add_repository(laptop: &Laptop, folder: &str, rules: &str) {
+pub(super) fn add_repository(laptop: &Laptop, folder: &str, rules: &str) {
     let file = json!({ "mcpServers": { "demo": demo_entry() } });
     laptop.write(&format!("{folder}/.mcp.json"), &file.to_string());
     laptop.write(&format!("{folder}/.git/HEAD"), "ref: refs/heads/main\n");
@@ -37,7 +37,7 @@ fn add_repository(laptop: &Laptop, folder: &str, rules: &str) {
 }
 
 /// In the repository `shop`, `echo` is hidden and `delete_customer` is excepted.
-fn shop() -> Laptop {
+pub(super) fn shop() -> Laptop {
     let laptop = Laptop::of(SHOP, &json!({}));
     add_repository(&laptop, "home/shop", "hide: [echo]");
     laptop.start("home/shop").finish();
@@ -45,7 +45,7 @@ fn shop() -> Laptop {
     laptop
 }
 
-fn edit(laptop: &Laptop, folder: &str, change: impl FnOnce(&mut Value)) {
+pub(super) fn edit(laptop: &Laptop, folder: &str, change: impl FnOnce(&mut Value)) {
     let path = format!("{folder}/.mcp.json");
     let mut file = laptop.json(&path);
     change(&mut file["mcpServers"]["demo"]);
@@ -53,7 +53,7 @@ fn edit(laptop: &Laptop, folder: &str, change: impl FnOnce(&mut Value)) {
 }
 
 /// What becomes of `echo`, `list_customers` and `delete_customer`.
-fn verdicts(wrap: Piped) -> [String; 3] {
+pub(super) fn verdicts(wrap: Piped) -> [String; 3] {
     let mut wrap = wrap.initialized();
     ["echo", "list_customers", "delete_customer"].map(|tool| {
         code(&wrap.call(tool, &json!({})))
@@ -88,9 +88,14 @@ fn a_policy_follows_the_repository_and_an_exception_the_clone_whatever_the_id() 
 
 #[test]
 fn outside_its_project_a_server_gets_all_restrictions_and_no_exception() {
-    let laptop = shop();
+    let laptop = Laptop::of(SHOP, &json!({}));
+    add_repository(&laptop, "home/shop", "hide: [echo]");
     let entry = &laptop.json(SHOP)["mcpServers"]["demo"];
     let in_home = || verdicts(laptop.start_entry("home", entry));
+    for folder in ["home", "home/shop"] {
+        assert_eq!(verdicts(laptop.start_entry(folder, entry))[2], "approval");
+        laptop.answering("y", ALLOW).unwrap();
+    }
     assert_eq!(in_home(), ["hidden", "runs", "runs"]);
     git(&laptop, "home", "clone shop second");
     laptop.policy("home/second");

@@ -165,3 +165,52 @@ fn an_earlier_exception_is_revoked_in_its_own_file() {
         Some("approval")
     );
 }
+
+#[test]
+fn an_earlier_exception_is_shown_before_a_start_and_stays_with_the_entry_that_was_shown() {
+    let (laptop, _) = laptop_with("protect-e75d3df");
+    let registration = "home/.local/state/tollgate/wrap/demo-p057c71b7/entry.json";
+    laptop.write(
+        registration,
+        &laptop
+            .read(registration)
+            .replace("/home/ana", &laptop.path("home")),
+    );
+    let said = laptop.run_in("home/shop", "tools demo").unwrap();
+    assert_has(
+        Vec::from_iter(said.split_whitespace()).join(" "),
+        &["delete_customer passes"],
+    );
+    let mut file = laptop.json(SHOP);
+    file["mcpServers"]["demo"]["env"] = json!({ "DB": "production" });
+    laptop.write(SHOP, &file.to_string());
+    let mut wrap = laptop.start("home/shop").initialized();
+    assert_eq!(
+        code(&wrap.call("delete_customer", &json!({}))),
+        Some("approval")
+    );
+}
+
+#[test]
+fn an_earlier_entry_follows_a_policy_with_todays_name_and_keeps_its_exception_in_any_folder() {
+    for folder in ["home/shop", "home"] {
+        let (laptop, _) = laptop_with("protect-e75d3df");
+        laptop.protect("--yes").unwrap();
+        let policy = "version: \"1\"\ndefault: allow\nhide: [inpaint]\n";
+        laptop.write("home/.config/tollgate/policies/demo@shop.yaml", policy);
+        let mut wrap = laptop
+            .start_entry(folder, &laptop.json(SHOP)["mcpServers"]["demo"])
+            .initialized();
+        for (tool, expected) in [
+            ("echo", Some("hidden")),
+            ("inpaint", Some("hidden")),
+            ("delete_customer", None),
+        ] {
+            assert_eq!(
+                code(&wrap.call(tool, &json!({}))),
+                expected,
+                "{tool} in {folder}"
+            );
+        }
+    }
+}

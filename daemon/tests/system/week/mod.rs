@@ -90,6 +90,11 @@ fn a_new_clone_does_not_get_the_exception_of_a_deleted_one() {
 }
 
 #[test]
+fn a_click_is_for_the_clone_on_the_page() {
+    follow(&[(AddClone, SHOP), (PassOnPage, COPY), (StartBelow, SHOP)]);
+}
+
+#[test]
 fn a_colleagues_commit_does_not_drop_the_policy() {
     follow(&[(Tighten, SHOP), (Pull, SHOP), (Protect, SHOP)]);
 }

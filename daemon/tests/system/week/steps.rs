@@ -8,7 +8,10 @@ use super::{
     },
 };
 use std::{collections::BTreeSet, fs};
-use support::{dashboard::between, setups::protect::Dashboard};
+use support::{
+    dashboard::between,
+    setups::protect::{Dashboard, target_field},
+};
 use test_server::Rng;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -207,21 +210,41 @@ impl Week {
         let label = self
             .own
             .label(&self.model.places[entry.place], entry.server);
+        let page = self
+            .dashboard
+            .entry_page(&label, &self.model.places[entry.place].file());
+        self.start_in_another_copy(entry);
         for (tool, outcome) in changes {
-            let fields = [("name", &*label), ("tool", tool), ("outcome", outcome)];
+            let fields = [
+                ("name", &*label),
+                target_field(&page),
+                ("tool", tool),
+                ("outcome", outcome),
+            ];
             self.dashboard.tab.submit("servers/outcome", &fields);
         }
     }
 
-    /// The page is about a server's last start, which was that of these calls.
+    /// Neither a page nor its forms may depend on which clone or worktree has started last.
+    fn start_in_another_copy(&self, entry: Entry) {
+        let place = &self.model.places[entry.place];
+        let is_copy = |own: &Place| {
+            own.owner == place.owner && own.is_protected && own.folder != place.folder
+        };
+        if let Some(&index) = self.model.places_where(is_copy).last() {
+            let copy = &self.model.places[index];
+            self.own.call_all(copy, entry.server, &copy.folder).unwrap();
+        }
+    }
+
     fn compare_page(&mut self, entry: Entry, outcomes: &[(&str, Outcome)]) {
         let label = self
             .own
             .label(&self.model.places[entry.place], entry.server);
+        self.start_in_another_copy(entry);
         let page = self
             .dashboard
-            .tab
-            .page(&format!("servers/show?name={label}"));
+            .entry_page(&label, &self.model.places[entry.place].file());
         for &(tool, outcome) in outcomes.iter().filter(|(tool, _)| *tool != ONE_DELETION) {
             let shown = between(
                 &page,

@@ -186,21 +186,21 @@ impl LocalRules for WrapAdmin {
         with_wraps(|wraps| approvals::frees_any_code(wraps, approval))
     }
 
-    fn outlook(&self, server: &str) -> Result<ServerOutlook, AdminError> {
-        with_wraps(|wraps| wraps.entry(server)?.outlook())
+    fn outlook(&self, server: &str, target_key: Option<&str>) -> Result<ServerOutlook, AdminError> {
+        with_wraps(|wraps| wraps.entry(server)?.outlook(target_key))
     }
 
     fn change_rules(
         &self,
         server: &str,
+        target_id: Option<&str>,
         change: &RuleChange,
         any_code_confirmed: bool,
     ) -> Result<(), AdminError> {
         with_wraps(|wraps| {
-            wraps
-                .entry(server)?
-                .server
-                .change(None, change, any_code_confirmed)
+            let server = &wraps.entry(server)?.server;
+            let rules = target_id.map_or_else(|| server.restrictions(), |id| server.rules_of(id));
+            rules?.change(change, any_code_confirmed)
         })
     }
 

@@ -1,19 +1,18 @@
 //! `tollgate protect --allow`, `--unmask` and `--revoke`.
 
 use super::{
-    change::{NOT_STARTED, misspelt},
+    change::{FreesAnyCode, misspelt},
     confirm,
-    located::LocatedEntry,
-    registry::Registry,
-    repository::real_path,
-    server::{ProtectedServer, StartedSetup},
+    named::NamedServer,
+    server::ProtectedServer,
     shown,
+    targets::{PresentTarget, described},
 };
 use crate::cli::import::document::Document;
-use anyhow::{Context as _, bail, ensure};
+use anyhow::{Context as _, ensure};
 use proto::policy::outlook::{ExceptedCall, Exemption, RuleChange};
 use serde_json::{Map, Value};
-use std::{env, path::Path, process::ExitCode};
+use std::process::ExitCode;
 
 const OTHER_OPTIONS: [&str; 6] = ["posture", "include", "undo", "yes", "dry_run", "json"];
 
@@ -38,13 +37,6 @@ pub(super) struct ExceptionArgs {
     /// Remove the exceptions of a server, or those for one tool or field
     #[arg(long, value_name = "SERVER[/NAME]", conflicts_with_all = ["allow", "with", "any_code", "unmask"])]
     revoke: Option<String>,
-}
-
-/// What a name on the command line stands for.
-struct NamedServer {
-    /// There is at least one, and new exceptions go to the first.
-    servers: Vec<ProtectedServer>,
-    setup: Option<StartedSetup>,
 }
 
 impl ExceptionArgs {
@@ -109,19 +101,22 @@ pub(super) fn run(args: &ExceptionArgs, files: &[Document]) -> anyhow::Result<Ex
         part.is_some() || args.allow.is_none(),
         "write --allow SERVER/TOOL"
     );
-    let NamedServer { servers, setup } = NamedServer::find(name, files, &titled)?;
+    let found = NamedServer::find(name, files)?;
     if args.revoke.is_some() {
-        return revoke(&servers, named, part);
+        return revoke(&found.servers, named, part);
     }
-    let server = &servers[0];
-    let setup = setup.with_context(|| format!("`{name}` {NOT_STARTED}"))?;
+    let PresentTarget { listed, rules } = found.only_target(name)?;
+    let server = &rules.servers[0];
     let what = match part {
         Some(tool) if args.allow.is_some() => args.for_tool(server, tool)?,
         Some(field) => Exemption::MaskOfField(field.to_owned()),
         None => Exemption::Mask,
     };
     let change = RuleChange::Except(what.clone());
-    server.draft(Some(&setup), &change, args.any_code)?;
+    let objection = rules.draft(&change, args.any_code).err();
+    let second_step = objection
+        .map(anyhow::Error::downcast::<FreesAnyCode>)
+        .transpose()?;
     if let Some(tool) = what.tool()
         && server
             .tools()
@@ -145,12 +140,16 @@ pub(super) fn run(args: &ExceptionArgs, files: &[Document]) -> anyhow::Result<Ex
             format!("masks {field}"),
         ),
     };
-    let place = setup.project.as_deref().map_or(setup.client.clone(), shown);
-    confirm(
-        &format!("{action}, at {name} ({place})?"),
-        "a person gives an exception, so run this in a terminal",
-    )?;
-    server.change(Some(&setup), &change, args.any_code)?;
+    let place = described(listed);
+    let otherwise = "a person gives an exception, so run this in a terminal";
+    confirm(&format!("{action}, at {name} ({place})?"), otherwise)?;
+    if let Some(risk) = &second_step {
+        confirm(
+            &format!("{risk}; --with NAME=VALUE alone would allow only one call. Allow any code?"),
+            otherwise,
+        )?;
+    }
+    rules.change(&change, args.any_code || second_step.is_some())?;
     report!(
         "The baseline no longer {effect}. {} has the exception, and --revoke removes it. Rules in the server's own policy still apply.",
         shown(&server.policy())
@@ -173,7 +172,7 @@ fn revoke(
             });
             let change = RuleChange::Remove { id: own.id() };
             if is_meant && server.stored_exceptions()?.contains(&own) {
-                server.change(None, &change, false)?;
+                server.restrictions()?.change(&change, false)?;
                 removed.push(what.to_string());
             }
         }
@@ -182,80 +181,10 @@ fn revoke(
         !removed.is_empty(),
         "{named} has no exception: `tollgate status` lists them all"
     );
-    report!("These exceptions were removed: {}.", removed.join("; "));
+    report!(
+        "These exceptions of {} were removed: {}.",
+        servers[0].label,
+        removed.join("; ")
+    );
     Ok(ExitCode::SUCCESS)
-}
-
-impl NamedServer {
-    /// `name` is that of an entry in `files`, or one that the dashboard shows or has shown.
-    fn find(
-        name: &str,
-        files: &[Document],
-        titled: &[(String, ProtectedServer)],
-    ) -> anyhow::Result<Self> {
-        let by_title = titled
-            .iter()
-            .find(|(title, own)| title == name || own.label == name)
-            .map(|(_, own)| own);
-        let here = real_path(&env::current_dir()?);
-        let mut registry = Registry::load()?;
-        let mut found = Vec::new();
-        for (file, entry) in files
-            .iter()
-            .flat_map(|file| file.entries.iter().map(move |entry| (file, entry)))
-        {
-            let Ok(located) = LocatedEntry::new(file, entry, &entry.value) else {
-                continue;
-            };
-            let membership = registry.enter(&located);
-            let has_title = by_title.is_some_and(|server| {
-                server.name != name
-                    && membership
-                        .own
-                        .iter()
-                        .any(|&at| registry.servers[at].label == server.label)
-            });
-            if entry.name == name || entry.title() == name || has_title {
-                found.push((located.location, membership));
-            }
-        }
-        let is_here = |project: Option<&Path>| project.is_none_or(|own| here.starts_with(own));
-        if found.iter().any(|(own, _)| is_here(own.project.as_deref())) {
-            found.retain(|(own, _)| is_here(own.project.as_deref()));
-        }
-        found.dedup_by(|one, other| one.1.entry_hash == other.1.entry_hash);
-        match (&found[..], by_title) {
-            ([(_, only)], _) => {
-                let (started, setup) = registry.last_setup(only).unzip();
-                let own = only.own.iter().map(|&at| &registry.servers[at]);
-                Ok(Self {
-                    servers: started.into_iter().chain(own).cloned().collect(),
-                    setup: setup.cloned(),
-                })
-            }
-            ([], Some(server)) => Ok(Self {
-                setup: server
-                    .present_rules()?
-                    .target
-                    .and(server.setups.last().cloned()),
-                servers: vec![server.clone()],
-            }),
-            ([], None) => {
-                bail!("no protected server is called `{name}` here: `tollgate status` lists them")
-            }
-            (several, _) => {
-                let each = several.iter().map(|(location, found)| {
-                    format!(
-                        "{} in {}",
-                        registry.servers[found.own[0]].label,
-                        shown(&location.file)
-                    )
-                });
-                bail!(
-                    "several servers are called `{name}`: run this in its project, use its full name, or name its file too. There are {}",
-                    Vec::from_iter(each).join(", ")
-                )
-            }
-        }
-    }
 }

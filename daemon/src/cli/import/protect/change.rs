@@ -8,7 +8,6 @@ use super::{
     outlook,
     registry::Applicable,
     rules::OWN_POLICY,
-    server::{ProtectedServer, StartedSetup},
     server_file::{self, refused},
 };
 use crate::{
@@ -27,13 +26,16 @@ use proto::{
 };
 use serde_json::json;
 
-pub(super) const NOT_STARTED: &str =
+const NOT_STARTED: &str =
     "has not run under protection yet as its entry is now: start its client in its project first";
+
+/// A change lacks only its second step. This has the tool or the call.
+#[derive(Debug, thiserror::Error)]
+#[error("{0} can run any code")]
+pub(super) struct FreesAnyCode(String);
 
 pub(super) struct Draft {
     rules: Applicable,
-    /// A new exception is for this start.
-    setup: Option<StartedSetup>,
     stored: Vec<String>,
     texts: Vec<String>,
 }
@@ -45,43 +47,37 @@ struct ChangedTool<'t> {
     definition: ToolDefinition,
 }
 
-impl ProtectedServer {
-    /// Without `setup`, a new exception is for the server's last start.
+impl Applicable {
+    /// Edits the file of the first server. A new exception is for the target of these rules.
     pub(super) fn change(
         &self,
-        setup: Option<&StartedSetup>,
         change: &RuleChange,
         any_code_confirmed: bool,
     ) -> anyhow::Result<()> {
-        let _lock = self.lock_files()?;
+        let _lock = self.servers[0].lock_files()?;
         let Draft {
             rules,
             stored,
             texts,
-            ..
-        } = self.draft(setup, change, any_code_confirmed)?;
+        } = self.draft(change, any_code_confirmed)?;
         let changed = rules.files().filter(|&(at, ..)| texts[at] != stored[at]);
-        server_file::save(changed.map(|(at, _, path)| (path, texts[at].as_str())))
+        server_file::save(changed.map(|(at, _, path)| (path, in_style_of(&stored[at], &texts[at]))))
     }
 
     /// Fails as [`Self::change`] would, and writes nothing.
     pub(super) fn draft(
         &self,
-        setup: Option<&StartedSetup>,
         change: &RuleChange,
         any_code_confirmed: bool,
     ) -> anyhow::Result<Draft> {
-        let mut rules = self.rules_with(setup.or(self.setups.last()))?;
-        let setup = setup.or(self.setups.last().filter(|_| rules.target.is_some()));
-        rules.target = setup.map(|own| own.target.clone());
+        let mut rules = self.clone();
         let texts = rules.texts()?;
         let mut draft = Draft {
             rules,
-            setup: setup.cloned(),
             stored: texts.clone(),
             texts,
         };
-        let find = |name| ChangedTool::find(name, &self.tools().unwrap_or_default());
+        let find = |name| ChangedTool::find(name, &self.servers[0].tools().unwrap_or_default());
         match change {
             RuleChange::Set { tool, outcome } => {
                 let tool = find(tool.as_str())?;
@@ -117,6 +113,18 @@ impl ProtectedServer {
         }
         Ok(draft)
     }
+}
+
+/// An edited text with the line ends and the byte order mark that its file had.
+fn in_style_of(stored: &str, edited: &str) -> String {
+    let mut text = edited.trim_start_matches('\u{feff}').to_owned();
+    if stored.contains("\r\n") {
+        text = text.replace("\r\n", "\n").replace('\n', "\r\n");
+    }
+    if stored.starts_with('\u{feff}') {
+        text.insert(0, '\u{feff}');
+    }
+    text
 }
 
 fn is_one_name(name: &str) -> bool {
@@ -212,7 +220,7 @@ impl Draft {
             !matches!(declared.as_str(), Some("number" | "integer" | "boolean"))
         });
         if frees_code && !any_code_confirmed && self.outlook(tool)?.runs_any_code {
-            bail!("{call} can run any code: add --any-code if you mean that");
+            bail!(FreesAnyCode(call.to_string()));
         }
         Ok(())
     }
@@ -227,8 +235,7 @@ impl Draft {
         self.ensure_outcome(tool, now.outcome, wanted, &now.reason)?;
         ensure!(
             wanted != Outcome::Passes || !now.runs_any_code || any_code_confirmed,
-            "{} can run any code: allow one call of it with --with NAME=VALUE, or all with --any-code",
-            tool.name
+            FreesAnyCode(tool.name.to_owned())
         );
         Ok(())
     }
@@ -274,6 +281,7 @@ impl Draft {
 
     fn add(&mut self, what: Exemption) -> anyhow::Result<()> {
         let setup = self
+            .rules
             .setup
             .as_ref()
             .with_context(|| format!("the server {NOT_STARTED}"))?;
@@ -287,12 +295,7 @@ impl Draft {
         for (at, server, path) in self.rules.files() {
             // The files of other servers also have exceptions that are none of this one's.
             let is_own = server.label == self.rules.servers[0].label;
-            let holds = |own: &StoredException| {
-                self.rules
-                    .target
-                    .iter()
-                    .any(|target| own.holds_for(server, target))
-            };
+            let holds = |own: &StoredException| own.holds_for(server, &self.rules);
             let all = server.exceptions_in(&path, &self.texts[at])?;
             let going = Vec::from_iter(all.iter().map(|own| goes(own) && (is_own || holds(own))));
             if going.contains(&true) {

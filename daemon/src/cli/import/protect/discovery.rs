@@ -1,6 +1,9 @@
 //! Finds the files of a user's clients.
 
-use super::{repository::real_path, server::ProtectedServer};
+use super::{
+    repository::{Project, real_path},
+    server::ProtectedServer,
+};
 use crate::{
     cli::import::{
         clients::App,
@@ -55,7 +58,7 @@ pub(super) fn files(named: &[PathBuf]) -> anyhow::Result<ClientFiles> {
     Ok(files)
 }
 
-/// Also the files and the projects in which these servers have been seen.
+/// Also the files and the projects in which these servers have been seen, in all worktrees.
 pub(super) fn everywhere(servers: &[ProtectedServer]) -> anyhow::Result<ClientFiles> {
     let mut files = files(&[])?;
     files.add_projects(projects_of(servers));
@@ -67,11 +70,16 @@ pub(super) fn everywhere(servers: &[ProtectedServer]) -> anyhow::Result<ClientFi
 
 pub(super) fn projects_of(servers: &[ProtectedServer]) -> Vec<PathBuf> {
     let locations = servers.iter().flat_map(|server| &server.locations);
-    let projects = BTreeSet::from_iter(locations.filter_map(|location| location.project.clone()));
-    projects
+    let clones = servers.iter().flat_map(|server| server.scope.clones());
+    let seen = BTreeSet::from_iter(
+        locations
+            .filter_map(|own| own.project.as_deref())
+            .chain(clones),
+    );
+    let all = seen
         .into_iter()
-        .filter(|folder| folder.is_dir())
-        .collect()
+        .flat_map(|own| Project::at(own).in_all_worktrees());
+    BTreeSet::from_iter(all).into_iter().collect()
 }
 
 impl ClientFiles {

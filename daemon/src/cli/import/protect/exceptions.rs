@@ -2,7 +2,7 @@
 
 use super::{
     located::LocatedEntry,
-    registry::{Membership, Registry},
+    registry::{Applicable, Membership, Registry},
     repository::Project,
     server::{ProtectedServer, StartedSetup, Target},
     shown,
@@ -64,9 +64,13 @@ struct FirstException {
 pub(super) fn lapsed(registry: &Registry, entry: &LocatedEntry, found: &Membership) -> Vec<String> {
     let mut given = BTreeSet::new();
     let mut holding = BTreeSet::new();
+    let setups = registry.last_setups(found);
     for server in found.own.iter().map(|&at| &registry.servers[at]) {
         for own in server.stored_exceptions().unwrap_or_default() {
-            if own.holds_for_entry(server, registry, found) {
+            if setups
+                .iter()
+                .any(|setup| own.holds(server, &found.entry_hash, setup.as_ref()))
+            {
                 holding.insert(own.what().to_string());
             } else if own.was_given_for(server, entry) {
                 given.insert(own.what().to_string());
@@ -164,31 +168,23 @@ impl StoredException {
         }
     }
 
-    pub(super) fn holds_for(&self, server: &ProtectedServer, target: &Target) -> bool {
-        self.holds(server, &target.entry, Some(&target.values))
+    /// It is in a file of `owner`. A file that no listed server owns only restricts.
+    pub(super) fn holds_for(&self, owner: &ProtectedServer, rules: &Applicable) -> bool {
+        let listed = rules.listed.iter().find(|own| own.label == owner.label);
+        listed
+            .zip(rules.entry_hash.as_ref())
+            .is_some_and(|(server, entry)| self.holds(server, entry, rules.setup.as_ref()))
     }
 
-    /// Whether it holds for an entry if that starts as it last did.
-    pub(super) fn holds_for_entry(
-        &self,
-        server: &ProtectedServer,
-        registry: &Registry,
-        found: &Membership,
-    ) -> bool {
-        let values = registry
-            .last_setup(found)
-            .map(|(_, setup)| &setup.target.values);
-        self.holds(server, &found.entry_hash, values)
-    }
-
-    /// Takes the two hashes of a target. `values` is not known before an entry's first start.
-    fn holds(&self, server: &ProtectedServer, entry: &str, values: Option<&String>) -> bool {
+    /// Takes the hash of an entry, which has no `setup` before its first start.
+    fn holds(&self, server: &ProtectedServer, entry: &str, setup: Option<&StartedSetup>) -> bool {
+        let values = setup.map(|own| &own.target.values);
         match (&self.target, &server.first_target) {
             (Some(own), _) => own.entry == entry && values.is_none_or(|now| *now == own.values),
             (None, Some(first)) => {
-                let is_same =
-                    |now| first.values.as_ref() == Some(now) && first.command == self.command;
-                first.entry.as_deref() == Some(entry) && values.is_none_or(is_same)
+                first.entry.as_deref() == Some(entry)
+                    && (first.command.is_none() || first.command == self.command)
+                    && values.is_none_or(|now| first.values.as_ref() == Some(now))
             }
             (None, None) => false,
         }

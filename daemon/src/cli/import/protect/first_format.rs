@@ -6,6 +6,7 @@
 use super::{
     entry,
     located::LocatedEntry,
+    registry::Registry,
     repository::{Project, real_path},
     server::{EntryLocation, Identity, ProtectedServer, Scope, Target, protected_states},
 };
@@ -103,10 +104,11 @@ fn server(home: &Path, label: &str, stored: Registration) -> Option<ProtectedSer
     server.ids.insert(id.to_owned());
     server.locations.extend(location.clone());
     server.has_policy = stored.has_policy;
-    server.command = stored.command;
+    server.command.clone_from(&stored.command);
     server.first_target = Some(FirstTarget {
         id: id.to_owned(),
         location,
+        command: stored.command,
         ..FirstTarget::default()
     });
     Some(server)
@@ -133,6 +135,32 @@ fn locate(path: &Path, client: Option<App>, id: &str) -> EntryLocation {
             .filter(|folder| !origin::is_home(folder))
             .map(|folder| real_path(&folder)),
     }
+}
+
+/// The servers, after storing which entries they have. An exception that has been shown for one
+/// entry must not go to what that entry has become by its first start.
+pub(super) fn with_bound_entries(registry: Registry) -> Vec<ProtectedServer> {
+    let unbound = registry.servers.iter().filter(|server| {
+        server
+            .first_target
+            .as_ref()
+            .is_some_and(|first| first.entry.is_none())
+    });
+    let entries = Vec::from_iter(unbound.flat_map(|server| {
+        server
+            .locations
+            .iter()
+            .flat_map(|own| own.entries(&server.name))
+    }));
+    if entries.is_empty() {
+        return registry.servers;
+    }
+    registry.update(|registry| {
+        for entry in &entries {
+            registry.enter(entry);
+        }
+        registry.servers.clone()
+    })
 }
 
 /// `is_alone` says that the entry has no other server. If the server's file is gone then, its

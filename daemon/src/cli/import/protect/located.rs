@@ -11,11 +11,23 @@ use crate::cli::import::{
     origin, read,
 };
 use serde_json::{Value, json};
-use std::{collections::BTreeMap, env, ffi::OsString, path::Path};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    env,
+    ffi::OsString,
+    fs,
+    path::Path,
+};
+
+/// How many files of a folder are searched for copies of an entry, and how large each may be.
+const NEIGHBOURS_MAX: usize = 256;
+const NEIGHBOUR_BYTES_MAX: u64 = 256 << 10;
 
 pub(super) struct LocatedEntry {
     pub identity: Identity,
     pub location: EntryLocation,
+    /// Its name in its file. A copy within a file has the same identity, and another key.
+    pub key: String,
     /// `None`: it is the user's own, and counts in every project.
     pub project: Option<Project>,
     value: Value,
@@ -32,10 +44,22 @@ impl LocatedEntry {
     /// `value` is the protected form of `entry`.
     pub(super) fn new(file: &Document, entry: &Entry, value: &Value) -> anyhow::Result<Self> {
         let identity = entry::identity_in(value).unwrap_or_default().checked()?;
-        Ok(Self::at(identity, &file.path, file.project(entry), value))
+        Ok(Self::at(
+            identity,
+            &entry.name,
+            &file.path,
+            file.project(entry),
+            value,
+        ))
     }
 
-    fn at(identity: Identity, file: &Path, project: Option<&Path>, value: &Value) -> Self {
+    fn at(
+        identity: Identity,
+        key: &str,
+        file: &Path,
+        project: Option<&Path>,
+        value: &Value,
+    ) -> Self {
         let project = project
             .filter(|folder| !origin::is_home(folder))
             .map(Project::at);
@@ -46,6 +70,7 @@ impl LocatedEntry {
                 project: project.as_ref().map(|project| project.folder.clone()),
             },
             identity,
+            key: key.to_owned(),
             project,
             value: value.clone(),
         }
@@ -73,7 +98,7 @@ impl LocatedEntry {
     }
 
     /// The values that this process has for the entry's variables, with placeholders filled in.
-    pub(super) fn present_values(&self) -> Value {
+    fn present_values(&self) -> Value {
         let text = |value: OsString| value.to_string_lossy().into_owned();
         let names = self.variables().into_keys();
         let values = Vec::from_iter(names.map(|name| env::var_os(name).map(text)));
@@ -89,6 +114,27 @@ impl LocatedEntry {
             }
         });
         json!([values, of_file])
+    }
+
+    /// Whether this process has a variable that only a copy of the entry sets, in a file beside
+    /// its own or at the top of its project. A client may have been told to read that file.
+    pub(super) fn has_rival(&self) -> bool {
+        let EntryLocation { file, project, .. } = &self.location;
+        let is_alike = |path: &Path| {
+            let is_small =
+                |about: fs::Metadata| about.is_file() && about.len() <= NEIGHBOUR_BYTES_MAX;
+            path.extension() == file.extension() && path.metadata().is_ok_and(is_small)
+        };
+        let folders = BTreeSet::from_iter(file.parent().into_iter().chain(project.as_deref()));
+        let neighbours = folders.into_iter().flat_map(fs::read_dir).flat_map(|all| {
+            let paths = all.flatten().map(|own| own.path());
+            paths.filter(|path| is_alike(path)).take(NEIGHBOURS_MAX)
+        });
+        let own = self.variables();
+        let is_further = |name: &str| !own.contains_key(name) && env::var_os(name).is_some();
+        neighbours
+            .flat_map(|path| entries_in(&path, project.as_deref(), &self.identity))
+            .any(|copy| copy.variables().into_keys().any(is_further))
     }
 
     /// The variables that it sets, and those that it only names for its client to pass on.
@@ -122,9 +168,7 @@ impl Candidates {
                 are_near: true,
             };
         }
-        for own in known {
-            entries.extend(entries_in(&own.file, own.project.as_deref(), identity));
-        }
+        entries = Self::outside(identity, known).entries;
         let is_near = |entry: &LocatedEntry| {
             let project = entry.location.project.as_ref();
             project.is_none_or(|folder| here.starts_with(folder))
@@ -132,6 +176,35 @@ impl Candidates {
         let are_near = entries.iter().any(is_near);
         entries.retain(|entry| !are_near || is_near(entry));
         Self { entries, are_near }
+    }
+
+    /// Those of a process whose working directory is in none of their projects.
+    pub(super) fn outside(identity: &Identity, known: &[&EntryLocation]) -> Self {
+        let in_file =
+            |own: &&EntryLocation| entries_in(&own.file, own.project.as_deref(), identity);
+        Self {
+            entries: known.iter().flat_map(in_file).collect(),
+            are_near: false,
+        }
+    }
+
+    /// What this process acts on, if the first entry has started it.
+    ///
+    /// Outside its project, an unknown copy may have done so, and may have set any variable. So
+    /// all their names count there. Their values cannot, since some differ at each start.
+    pub(super) fn present_target(&self, command: &str) -> Value {
+        let values = self.entries[0].present_values();
+        if self.are_near {
+            return json!([command, values]);
+        }
+        let names = env::vars_os().map(|(name, _)| name.to_string_lossy().into_owned());
+        let folder = env::current_dir().unwrap_or_default();
+        json!([
+            command,
+            values,
+            folder.to_string_lossy(),
+            BTreeSet::from_iter(names)
+        ])
     }
 }
 
@@ -164,7 +237,13 @@ pub(super) fn entries_of(text: &str, at: &EntryLocation) -> Vec<LocatedEntry> {
     let located = |entry: &Entry| {
         let identity = entry::identity_in(&entry.value)?.checked().ok()?;
         let project = entry.project.as_deref().map(Path::new).or(of_file);
-        Some(LocatedEntry::at(identity, &at.file, project, &entry.value))
+        Some(LocatedEntry::at(
+            identity,
+            &entry.name,
+            &at.file,
+            project,
+            &entry.value,
+        ))
     };
     file.entries.iter().filter_map(located).collect()
 }

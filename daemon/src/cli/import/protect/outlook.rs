@@ -1,10 +1,11 @@
 //! What will happen at a protected server, as its files and its pins say. It is not started.
 
 use super::{
-    registry::Registry,
+    named::NOT_PROTECTED,
+    registry::Applicable,
     rules::{BaselineFile, CompiledRules},
-    server::ProtectedServer,
-    shown,
+    server::{ProtectedServer, Scope},
+    targets::PresentTarget,
 };
 use crate::{
     catalog::{Guess, ToolDefinition, pinned_tools},
@@ -40,9 +41,38 @@ impl ProtectedServer {
         Ok(pinned_tools(&document))
     }
 
-    /// What it would do if it were started as it last was.
-    pub(in crate::cli) fn outlook(&self, tools: &[Tool]) -> anyhow::Result<ServerOutlook> {
-        let mut rules = self.present_rules()?;
+    /// What will happen at the target with this key, or else at the first.
+    pub(super) fn outlook(
+        &self,
+        targets: &[PresentTarget],
+        key: Option<&str>,
+        tools: &[Tool],
+    ) -> anyhow::Result<ServerOutlook> {
+        let is_chosen = |own: &&PresentTarget| key.is_none_or(|key| own.listed.key == key);
+        let Some(chosen) = targets.iter().find(is_chosen) else {
+            ensure!(
+                key.is_none(),
+                "this entry is no longer there: open the server again"
+            );
+            ensure!(
+                self.scope == Scope::Unknown,
+                "`{}` {NOT_PROTECTED}",
+                self.name
+            );
+            return self.outlook_under(self.restrictions()?, tools);
+        };
+        Ok(ServerOutlook {
+            target: Some(chosen.listed.clone()),
+            targets: targets.iter().map(|own| own.listed.clone()).collect(),
+            ..self.outlook_under(chosen.rules.clone(), tools)?
+        })
+    }
+
+    pub(super) fn outlook_under(
+        &self,
+        mut rules: Applicable,
+        tools: &[Tool],
+    ) -> anyhow::Result<ServerOutlook> {
         let texts = rules.texts()?;
         let compiled = rules.compiled(&texts)?;
         let of_tool = |tool: &Tool| {
@@ -57,11 +87,8 @@ impl ProtectedServer {
             masks: !compiled.baseline.guards.masks.is_empty(),
             masks_in_force: masks_in_force(&compiled),
             files: rules.policy_paths(),
-            project: self
-                .setups
-                .last()
-                .and_then(|own| own.project.as_deref())
-                .map(shown),
+            target: None,
+            targets: Vec::new(),
             tools: tools.iter().map(of_tool).collect(),
             exceptions: self.exceptions()?,
         })
@@ -75,20 +102,29 @@ impl ProtectedServer {
         }
         let baseline = BaselineFile::new()?;
         let is_read_only = baseline.parse(&baseline.text()?)?.posture == Posture::ReadOnly;
-        let mut registry = Registry::load()?;
-        let entries = registry.present_entries(self);
-        let server = registry.updated(self);
+        let targets = self.targets()?;
         let listed = stored.iter().map(|own| {
-            let holds = entries
+            let mut listed = own.listed(ExceptionState::Lapsed);
+            let holding = targets
                 .iter()
-                .any(|found| own.holds_for_entry(server, &registry, found));
-            own.listed(if !holds {
-                ExceptionState::Lapsed
-            } else if is_read_only && own.what().tool().is_some() {
-                ExceptionState::Suspended
-            } else {
-                ExceptionState::InForce
-            })
+                .filter(|target| own.holds_for(self, &target.rules));
+            // It may have lapsed where it was given, and still hold in a worktree.
+            let closest = holding.map(|target| &target.listed).min_by_key(|target| {
+                (
+                    target.project != listed.project,
+                    Some(&target.client) != listed.client.as_ref(),
+                )
+            });
+            if let Some(target) = closest {
+                listed.client = Some(target.client.clone());
+                listed.project.clone_from(&target.project);
+                listed.state = if is_read_only && listed.what.tool().is_some() {
+                    ExceptionState::Suspended
+                } else {
+                    ExceptionState::InForce
+                };
+            }
+            listed
         });
         Ok(listed.collect())
     }

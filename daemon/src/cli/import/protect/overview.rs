@@ -5,21 +5,29 @@
 mod files;
 mod status;
 
-pub(in crate::cli) use super::server_file::load_server_file;
+pub(in crate::cli) use super::{policy_folder::unused_policies, server_file::load_server_file};
 pub(in crate::cli) use files::{RuleFile, RuleKind};
 pub(in crate::cli) use status::Protection;
 
-use super::{ProtectedServer, WrapAdmin, rules::BaselineFile, shown};
+use super::{
+    ProtectedServer, WrapAdmin, discovery,
+    named::{NamedServer, with_title},
+    rules::BaselineFile,
+    shown,
+    targets::described,
+    undo,
+};
 use crate::{
     admin::{LocalAdmin as _, stored_counter},
     cli::table::{plain, table},
     limiter::StoredCount,
 };
-use anyhow::{anyhow, bail};
+use anyhow::{Context as _, anyhow};
 use proto::{
     admin::{
         AdminCall as _, COUNTERS_MAX, Counter, GetLimits, Limits,
         control::{List, Resources},
+        servers::Tool,
     },
     control::Kind,
     policy::outlook::ServerOutlook,
@@ -30,25 +38,29 @@ use std::cmp::Reverse;
 /// counts too, so that the command reports it.
 pub(in crate::cli) fn is_in_use() -> bool {
     BaselineFile::new().is_ok_and(|baseline| {
-        baseline.marker.exists() || !ProtectedServer::all().is_ok_and(|all| all.is_empty())
+        baseline.marker.exists()
+            || undo::folder().is_ok_and(|own| own.exists())
+            || !ProtectedServer::all().is_ok_and(|all| all.is_empty())
     })
 }
 
-/// The server with this name, as the dashboard shows it or as its files have it.
-pub(in crate::cli) fn server(name: &str) -> anyhow::Result<ProtectedServer> {
-    let all = ProtectedServer::titled()?;
-    let by_title = all.iter().find(|(title, _)| title == name);
-    match by_title.or_else(|| all.iter().find(|(_, server)| server.label == name)) {
-        Some((_, server)) => Ok(server.clone()),
-        None if all.is_empty() => bail!("no server is protected: run `tollgate protect`"),
-        None => {
-            let titles = Vec::from_iter(all.iter().map(|(title, _)| plain(title)));
-            bail!(
-                "no protected server is called `{name}`: name one of {}, or give a URL or `-- COMMAND`",
-                titles.join(", ")
-            )
-        }
-    }
+/// The tools of the server that has this name here, and what will happen to them.
+pub(in crate::cli) fn tools(name: &str) -> anyhow::Result<(Vec<Tool>, ServerOutlook)> {
+    let NamedServer { servers, targets } =
+        NamedServer::find(name, &discovery::files(&[])?.documents)?;
+    let tools = servers[0].tools();
+    let outlook = servers[0].outlook(&targets, None, tools.as_deref().unwrap_or_default())?;
+    Ok((
+        tools.with_context(|| format!("the tools of {name} are not known"))?,
+        outlook,
+    ))
+}
+
+/// The server that a filter such as `files@shop` means. Its records have only its plain name.
+pub(in crate::cli) fn by_full_name(filter: &str) -> Option<ProtectedServer> {
+    with_title(&ProtectedServer::titled().ok()?, filter)
+        .filter(|own| own.name != filter)
+        .cloned()
 }
 
 /// The servers, or the policy of each, which is in the same state as its server.
@@ -57,9 +69,12 @@ pub(in crate::cli) fn resources(kind: Kind) -> anyhow::Result<Resources> {
     let reply = WrapAdmin.call(List::PATH, request, &[]);
     let mut all: Resources = serde_json::from_value(reply.map_err(|(_, why)| anyhow!(why))?)?;
     if kind == Kind::Policy {
+        let titled = ProtectedServer::titled()?;
         for resource in &mut all.resources {
             resource.kind = kind;
-            resource.summary = shown(&server(&resource.name)?.policy());
+            resource.summary = with_title(&titled, &resource.name)
+                .map(|own| shown(&own.policy()))
+                .unwrap_or_default();
         }
     }
     Ok(all)
@@ -85,8 +100,13 @@ pub(in crate::cli) fn outlook_text(outlook: &ServerOutlook) -> String {
     });
     let mut text = table(&["TOOL", "OUTCOME", "BECAUSE"], &[], rows);
     text += &format!("\nIts rules are in {}.\n", plain(&outlook.files.join(", ")));
-    if let Some(project) = &outlook.project {
-        text += &format!("This is for its last start, in {}.\n", plain(project));
+    for target in &outlook.targets {
+        let which = plain(&described(target));
+        text += &if outlook.target.as_ref() == Some(target) {
+            format!("This is for {which}.\n")
+        } else {
+            format!("The dashboard also shows it for {which}.\n")
+        };
     }
     text
 }
@@ -95,13 +115,16 @@ pub(in crate::cli) fn outlook_text(outlook: &ServerOutlook) -> String {
 pub(in crate::cli) fn limits(query: &GetLimits) -> anyhow::Result<Limits> {
     let mut counters = Vec::new();
     let mut missing = Vec::new();
-    for (title, server) in ProtectedServer::titled()? {
+    let named = query.filter.as_deref().and_then(by_full_name);
+    let mut titled = ProtectedServer::titled()?;
+    titled.retain(|(_, server)| named.as_ref().is_none_or(|own| own.label == server.label));
+    for (title, server) in titled {
         match counters_of(&title, &server) {
             Ok(own) => counters.extend(own),
             Err(error) => missing.push(plain(&format!("NOT SHOWN: {title}: {error:#}"))),
         }
     }
-    if let Some(text) = &query.filter {
+    if let (Some(text), None) = (&query.filter, named) {
         counters.retain(|own| own.limit.contains(text) || own.counter == *text);
     }
     counters.sort_by(|one, other| one.limit.cmp(&other.limit));

@@ -61,6 +61,7 @@ pub(super) fn make(args: &ProtectArgs) -> anyhow::Result<Plan> {
         "no MCP server was found in the files of your clients or of this project: name a file, as in `tollgate protect servers.json`"
     );
     plan.remarks.extend(survey.warnings);
+    plan.changes.folder(undo::folder()?, 0o700);
     plan.add_baseline(args.posture)?;
     let program = survey.program;
     if is_in_cache(&program.path) && !plan.changed.is_empty() {

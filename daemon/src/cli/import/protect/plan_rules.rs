@@ -3,18 +3,18 @@
 use super::{
     Plan, ServerRow, exceptions,
     located::LocatedEntry,
+    policy_folder::has_rules,
     registry::Registry,
     rules::{BASELINE, BaselineFile, POLICY},
     server::ProtectedServer,
-    server_file::load_server_file,
     shown,
 };
-use crate::cli::import::{changes::Access, names, read};
+use crate::cli::import::{changes::Access, read};
 use proto::{
     mask::DataKind,
     policy::{Baseline, Posture},
 };
-use std::{fs, path::PathBuf};
+use std::path::PathBuf;
 
 impl Plan {
     /// Registers an entry, and says which rules it has and no longer has.
@@ -26,8 +26,8 @@ impl Plan {
     ) {
         let found = registry.enter(entry);
         let name = &entry.identity.name;
-        let all = found.own.iter().chain(&found.possible);
-        let mut policies = Vec::from_iter(all.map(|&at| registry.servers[at].policy()));
+        let all = registry.applicable(&found.all(), None, None).servers;
+        let mut policies = Vec::from_iter(all.iter().map(ProtectedServer::policy));
         if policies.len() > 1 {
             self.remarks.push(format!(
                 "all of these policies apply to {name} ({}): {}",
@@ -61,10 +61,11 @@ impl Plan {
     pub(super) fn add_rules(&mut self, server: &mut ProtectedServer) -> anyhow::Result<()> {
         let path = server.policy();
         if let Err(why) = server.stored_exceptions() {
-            self.remarks.push(format!(
+            let warning = format!(
                 "warning: {} does not start until its policy is corrected: {why:#}",
-                server.name
-            ));
+                proto::printable::line(&server.name)
+            );
+            self.remarks.extend(warning.lines().map(String::from));
         }
         if read(&path)?.is_none() {
             if server.has_policy {
@@ -131,34 +132,15 @@ impl Plan {
 }
 
 /// The policies with rules that a new server may have had before. Nothing tells a moved folder
-/// without commits or a protected entry from a new project, and the list may have been deleted.
+/// without commits or a protected entry from a new project.
 fn left_behind(registry: &Registry, new: &ProtectedServer) -> impl Iterator<Item = PathBuf> {
-    let prefix = format!("{}@", names::plain(&new.name, "_", 40));
-    let files = fs::read_dir(new.policy().with_file_name(""))
-        .into_iter()
-        .flatten()
-        .flatten();
-    let lost = files.filter(move |file| {
-        match registry
-            .servers
-            .iter()
-            .find(|own| own.policy() == file.path())
-        {
-            Some(own) => {
-                own.name == new.name
-                    && !own.scope.has_any_root()
-                    && own.scope.clones().any(|path| !path.exists())
-            }
-            None => file.file_name().to_string_lossy().starts_with(&prefix),
-        }
+    let lost = registry.servers.iter().filter(|own| {
+        own.name == new.name
+            && !own.scope.has_any_root()
+            && own.scope.clones().any(|path| !path.exists())
     });
-    let meaning = |text: &str| serde_json::to_value(load_server_file(text).ok()?.policy).ok();
-    lost.map(|file| file.path()).filter(move |path| {
-        read(path)
-            .ok()
-            .flatten()
-            .is_some_and(|text| meaning(&text) != meaning(POLICY))
-    })
+    lost.map(ProtectedServer::policy)
+        .filter(|path| has_rules(path))
 }
 
 fn effect(baseline: &Baseline) -> String {

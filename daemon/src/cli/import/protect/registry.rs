@@ -6,8 +6,12 @@
 use super::{
     first_format,
     located::{Candidates, LocatedEntry},
+    policy_folder,
     repository::{Project, RootCommit},
-    server::{Identity, ProtectedServer, Scope, StartedSetup, Target, home, protected_states},
+    server::{
+        EntryLocation, Identity, ProtectedServer, Scope, StartedSetup, Target, home,
+        protected_states, rule_file,
+    },
 };
 use crate::{
     cli::import::{
@@ -52,13 +56,22 @@ pub(super) struct Membership {
 }
 
 /// The servers whose policies apply to a `wrap`.
+#[derive(Clone)]
 pub(super) struct Applicable {
     /// There is at least one, and the first keeps its state.
     pub servers: Vec<ProtectedServer>,
     /// `None`: it is not certain which entry has started it, so no exception holds.
-    pub target: Option<Target>,
+    pub entry_hash: Option<String>,
+    /// The values of that entry. A new exception needs them, and only a start tells them.
+    pub setup: Option<StartedSetup>,
     /// All servers of the user at that time.
     pub listed: Vec<ProtectedServer>,
+}
+
+impl Membership {
+    pub(super) fn all(&self) -> Vec<usize> {
+        [&self.own[..], &self.possible].concat()
+    }
 }
 
 impl Registry {
@@ -176,6 +189,26 @@ impl Registry {
         command: &str,
     ) -> Applicable {
         self.add_unlisted(identity);
+        let (all, certain) = self.resolve(identity, candidates);
+        self.servers[all[0]].command = Some(command.to_owned());
+        let Some(entry) = certain.filter(|_| !candidates.entries[0].has_rival()) else {
+            return self.applicable(&all, None, None);
+        };
+        let values = self.hash(&candidates.present_target(command));
+        let target = Target { entry, values };
+        self.servers[all[0]].add_setup(candidates, &target);
+        for &at in &all {
+            first_format::bind_values(&mut self.servers[at], &target, command);
+        }
+        self.applicable(&all, Some(target.entry), self.servers[all[0]].setups.last())
+    }
+
+    /// The servers whose policies apply, and the hash of the entry if only one can be meant.
+    pub(super) fn resolve(
+        &mut self,
+        identity: &Identity,
+        candidates: &Candidates,
+    ) -> (Vec<usize>, Option<String>) {
         let found = Vec::from_iter(candidates.entries.iter().map(|entry| self.enter(entry)));
         let own = Vec::from_iter(found.iter().flat_map(|one| &one.own).copied());
         let mut elsewhere = self.indexes(|server| {
@@ -186,10 +219,6 @@ impl Registry {
         elsewhere.sort_by_key(|&at| !self.servers[at].ids.contains(&identity.id));
         let certain = found.first().filter(|first| {
             elsewhere.is_empty() && found.iter().all(|one| one.entry_hash == first.entry_hash)
-        });
-        let target = certain.map(|first| Target {
-            entry: first.entry_hash.clone(),
-            values: self.hash(&json!([command, candidates.entries[0].present_values()])),
         });
         let possible = found.iter().flat_map(|one| &one.possible);
         let mut all = Vec::new();
@@ -203,60 +232,35 @@ impl Registry {
             self.servers[at].ids.insert(identity.id.clone());
             all.push(at);
         }
-        self.servers[all[0]].command = Some(command.to_owned());
-        if let Some(target) = &target {
-            self.servers[all[0]].add_setup(&candidates.entries[0], target);
-            for &at in &own {
-                first_format::bind_values(&mut self.servers[at], target, command);
-            }
-        }
+        (all, certain.map(|first| first.entry_hash.clone()))
+    }
+
+    pub(super) fn applicable(
+        &self,
+        all: &[usize],
+        entry_hash: Option<String>,
+        setup: Option<&StartedSetup>,
+    ) -> Applicable {
+        let mut servers = Vec::from_iter(all.iter().map(|&at| self.servers[at].clone()));
+        servers.extend(policy_folder::unowned(&servers, &self.servers));
         Applicable {
-            servers: all.iter().map(|&at| self.servers[at].clone()).collect(),
-            target,
+            servers,
+            setup: setup.filter(|_| entry_hash.is_some()).cloned(),
+            entry_hash,
             listed: self.servers.clone(),
         }
     }
 
-    /// The protected entries that a server has now.
-    pub(super) fn present_entries(&mut self, server: &ProtectedServer) -> Vec<Membership> {
-        // Of several servers of one entry, only the first has its location.
-        let named = self.servers.iter().filter(|own| own.name == server.name);
-        let entries = Vec::from_iter(
-            named
-                .flat_map(|own| &own.locations)
-                .flat_map(|own| own.entries(&server.name)),
-        );
-        let mut all = Vec::from_iter(entries.iter().map(|entry| self.enter(entry)));
-        all.retain(|found| {
-            found
-                .own
-                .iter()
-                .any(|&at| self.servers[at].label == server.label)
-        });
+    /// Where entries of this name have been seen.
+    pub(super) fn locations_of(&self, name: &str) -> Vec<&EntryLocation> {
+        let mut all = Vec::new();
+        let named = self.servers.iter().filter(|own| own.name == name);
+        for location in named.flat_map(|own| &own.locations) {
+            if !all.contains(&location) {
+                all.push(location);
+            }
+        }
         all
-    }
-
-    /// The same server with what this list has learnt since.
-    pub(super) fn updated<'s>(&'s self, server: &'s ProtectedServer) -> &'s ProtectedServer {
-        self.servers
-            .iter()
-            .find(|own| own.label == server.label)
-            .unwrap_or(server)
-    }
-
-    /// How an entry, as it is written now, was last started.
-    pub(super) fn last_setup(
-        &self,
-        found: &Membership,
-    ) -> Option<(&ProtectedServer, &StartedSetup)> {
-        found.own.iter().find_map(|&at| {
-            let server = &self.servers[at];
-            let setup = server
-                .setups
-                .iter()
-                .rfind(|own| own.target.entry == found.entry_hash)?;
-            Some((server, setup))
-        })
     }
 
     /// The servers to which an entry belongs, the closest first.
@@ -326,7 +330,11 @@ impl Registry {
         // Some file systems ignore case.
         server.label = names::unused(&server.qualified_name(), |label| {
             let mut others = self.servers.iter();
-            others.any(|other| other.label.eq_ignore_ascii_case(label))
+            let is_written = rule_file(&self.home, "policies", label).exists();
+            others.any(|other| {
+                other.label.eq_ignore_ascii_case(label)
+                    || is_written && other.could_have_label(label)
+            })
         });
         self.servers.push(server);
         self.servers.len() - 1
@@ -344,28 +352,6 @@ impl Registry {
 impl ProtectedServer {
     pub(in crate::cli) fn all() -> anyhow::Result<Vec<Self>> {
         Ok(Registry::load()?.servers)
-    }
-
-    /// All servers, sorted by their titles. A title is a name, with that of the project if another
-    /// server has the same.
-    pub(in crate::cli) fn titled() -> anyhow::Result<Vec<(String, Self)>> {
-        let servers = Self::all()?;
-        let mut titled = Vec::<(String, Self)>::new();
-        for server in &servers {
-            let title = if servers.iter().filter(|own| own.name == server.name).count() == 1 {
-                server.name.clone()
-            } else if server.first_target.is_none() {
-                server.label.clone()
-            } else {
-                names::unused(&server.qualified_name(), |title| {
-                    servers.iter().any(|own| own.label == title)
-                        || titled.iter().any(|(own, _)| own == title)
-                })
-            };
-            titled.push((title, server.clone()));
-        }
-        titled.sort_by(|one, other| one.0.cmp(&other.0));
-        Ok(titled)
     }
 }
 

@@ -2,6 +2,7 @@
 
 use crate::{cli::import::origin, clock, file};
 use std::{
+    fs,
     path::{Path, PathBuf},
     process::{Command, Stdio},
     thread,
@@ -56,6 +57,23 @@ impl Project {
         }
     }
 
+    /// The same folder in each worktree of its clone that has it.
+    pub(super) fn in_all_worktrees(&self) -> Vec<PathBuf> {
+        let lists = self
+            .git_directory
+            .iter()
+            .flat_map(|git| fs::read_dir(git.join("worktrees")));
+        let linked = lists.flatten().flatten().filter_map(|own| {
+            let mut folder = named_in(own.path().join("gitdir"), "")?
+                .parent()?
+                .to_owned();
+            folder.extend(self.folder_in_clone.strip_prefix(&self.clone).ok()?);
+            Some(real_path(&folder))
+        });
+        let all = linked.chain([self.folder.clone(), self.folder_in_clone.clone()]);
+        all.filter(|folder| folder.is_dir()).collect()
+    }
+
     pub(super) fn root_commit(&self) -> RootCommit {
         match &self.git_directory {
             None => RootCommit::Absent,
@@ -83,12 +101,14 @@ pub(super) fn real_path(path: &Path) -> PathBuf {
     dunce::canonicalize(path).unwrap_or_else(|_| path.to_owned())
 }
 
+/// The path that a file of git has behind `prefix`.
+fn named_in(path: PathBuf, prefix: &str) -> Option<PathBuf> {
+    let text = String::from_utf8(file::regular(&path, 8 << 10).ok()?).ok()?;
+    Some(path.with_file_name(text.strip_prefix(prefix)?.trim()))
+}
+
 /// In a worktree `.git` is a file that names a directory, whose `commondir` names the shared one.
 fn common_git_directory(top: &Path) -> PathBuf {
-    let named_in = |path: PathBuf, prefix: &str| {
-        let text = String::from_utf8(file::regular(&path, 8 << 10).ok()?).ok()?;
-        Some(path.with_file_name(text.strip_prefix(prefix)?.trim()))
-    };
     let own = named_in(top.join(".git"), "gitdir:").unwrap_or_else(|| top.join(".git"));
     real_path(&named_in(own.join("commondir"), "").unwrap_or(own))
 }

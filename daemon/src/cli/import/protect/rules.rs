@@ -5,7 +5,7 @@ use super::{
     guarded,
     located::Candidates,
     registry::{Applicable, Registry},
-    server::{CONFIG_FOLDER, ProtectedArgs, ProtectedServer, STATE_FOLDER, StartedSetup, home},
+    server::{CONFIG_FOLDER, ProtectedArgs, ProtectedServer, STATE_FOLDER, home},
     server_file::ServerFile,
     shown,
 };
@@ -121,14 +121,9 @@ impl ProtectedServer {
     ) -> anyhow::Result<PolicyInUse> {
         let identity = args.clone().checked()?;
         let registry = Registry::load()?;
-        let named = registry
-            .servers
-            .iter()
-            .filter(|own| own.name == identity.name);
-        let known = Vec::from_iter(named.flat_map(|own| &own.locations));
-        let candidates = Candidates::find(&identity, &known);
+        let candidates = Candidates::find(&identity, &registry.locations_of(&identity.name));
         let rules = registry.update(|registry| registry.start(&identity, &candidates, command));
-        if rules.target.is_none() {
+        if rules.entry_hash.is_none() {
             remark!(
                 "tollgate: warning: it is not certain which entry has started this server, so no exception holds"
             );
@@ -148,8 +143,7 @@ impl ProtectedServer {
         );
         let own = &rules.servers[0];
         let state = own.state();
-        let setup = own.setups.last().filter(|_| rules.target.is_some());
-        let name_in_approvals = setup.map(|setup| own.name_with(setup));
+        let name_in_approvals = rules.setup.as_ref().map(|setup| own.name_with(setup));
         let (policy, later_policies) = rule_files::follow(rules)?;
         Ok(PolicyInUse {
             policy,
@@ -158,35 +152,6 @@ impl ProtectedServer {
             name_in_approvals,
             origin: Some(origin),
             later_policies: Some(later_policies),
-        })
-    }
-
-    /// The rules that it would get if it were started as it last was.
-    pub(super) fn present_rules(&self) -> anyhow::Result<Applicable> {
-        self.rules_with(self.setups.last())
-    }
-
-    /// They have no target if the entry of that start has changed since.
-    pub(super) fn rules_with(&self, setup: Option<&StartedSetup>) -> anyhow::Result<Applicable> {
-        let mut registry = Registry::load()?;
-        let last = setup.map(|setup| &setup.target);
-        let all = registry.present_entries(self);
-        let started = all
-            .iter()
-            .find(|own| last.is_some_and(|last| last.entry == own.entry_hash));
-        let found = started.or(all.first()).into_iter();
-        let others = found
-            .flat_map(|found| found.own.iter().chain(&found.possible))
-            .map(|&at| &registry.servers[at])
-            .filter(|other| other.label != self.label);
-        Ok(Applicable {
-            servers: [registry.updated(self)]
-                .into_iter()
-                .chain(others)
-                .cloned()
-                .collect(),
-            target: started.and(last).cloned(),
-            listed: registry.servers.clone(),
         })
     }
 
@@ -282,7 +247,7 @@ impl Applicable {
             policies.push(policy);
         }
         // Only for an entry that is known is the first policy surely its own.
-        let conflict = if self.target.is_some() {
+        let conflict = if self.entry_hash.is_some() {
             SetConflict::FirstWins
         } else {
             SetConflict::Deny
@@ -315,10 +280,7 @@ impl Applicable {
         owner: &ProtectedServer,
         exceptions: &[StoredException],
     ) {
-        let Some(target) = &self.target else {
-            return;
-        };
-        for own in exceptions.iter().filter(|own| own.holds_for(owner, target)) {
+        for own in exceptions.iter().filter(|own| own.holds_for(owner, self)) {
             let server = crate::wrap::NAME.to_owned();
             match own.what() {
                 // Whoever was asked has only agreed not to be asked again.

@@ -6,7 +6,7 @@
 
 use super::{
     first_format::FirstTarget,
-    located::{self, LocatedEntry},
+    located::{self, Candidates, LocatedEntry},
     repository::Project,
 };
 use crate::{
@@ -39,7 +39,7 @@ pub(in crate::cli) struct ProtectedArgs {
     pub(super) protected: Option<String>,
     /// The client whose file has the entry
     #[arg(long, value_enum, requires = "protected", hide_possible_values = true)]
-    pub(super) client: Option<App>,
+    pub(in crate::cli) client: Option<App>,
     /// The name of the entry in that file
     #[arg(
         long,
@@ -98,7 +98,7 @@ pub(super) struct Identity {
 pub(in crate::cli) struct ProtectedServer {
     /// The name of its files and of its state directory. It never changes.
     pub(super) label: String,
-    pub(super) name: String,
+    pub(in crate::cli) name: String,
     pub(super) scope: Scope,
     /// The ids that its entries have had.
     pub(super) ids: BTreeSet<String>,
@@ -155,6 +155,9 @@ pub(super) struct StartedSetup {
     pub client: String,
     /// See [`Project::folder_in_clone`].
     pub project: Option<PathBuf>,
+    /// Its working directory was not in its project.
+    #[serde(default)]
+    pub is_outside: bool,
 }
 
 pub(super) fn home() -> anyhow::Result<PathBuf> {
@@ -247,12 +250,29 @@ impl ProtectedServer {
 
     /// Its name with that of its repository's folder, such as `files@shop`.
     pub(super) fn qualified_name(&self) -> String {
-        let owner = match self.scope.clones().find_map(Path::file_name) {
+        self.name_in(self.scope.clones().next())
+    }
+
+    /// Whether a person who follows the manual could have given its policy this name.
+    pub(super) fn could_have_label(&self, label: &str) -> bool {
+        self.qualified_name() == label
+            || self
+                .scope
+                .clones()
+                .any(|own| self.name_in(Some(own)) == label)
+    }
+
+    fn name_in(&self, clone: Option<&Path>) -> String {
+        let owner = match clone.and_then(Path::file_name) {
             Some(folder) => names::plain(&folder.to_string_lossy(), "_", 40),
             None if self.scope == Scope::User => "user".to_owned(),
             None => "project".to_owned(),
         };
-        format!("{}@{owner}", names::plain(&self.name, "_", 40))
+        self.label_prefix() + &owner
+    }
+
+    pub(super) fn label_prefix(&self) -> String {
+        format!("{}@", names::plain(&self.name, "_", 40))
     }
 
     pub(super) fn add_location(&mut self, new: &EntryLocation) {
@@ -268,7 +288,8 @@ impl ProtectedServer {
         all.filter(|own| !own.entries(&self.name).is_empty())
     }
 
-    pub(super) fn add_setup(&mut self, entry: &LocatedEntry, target: &Target) {
+    pub(super) fn add_setup(&mut self, candidates: &Candidates, target: &Target) {
+        let entry = &candidates.entries[0];
         let highest = self.setups.iter().map(|own| own.number).max();
         let known = self.setups.iter().position(|own| own.target == *target);
         let number = known.map_or(highest.unwrap_or(0) + 1, |at| self.setups.remove(at).number);
@@ -277,6 +298,7 @@ impl ProtectedServer {
             target: target.clone(),
             client: entry.identity.client.client().name.to_owned(),
             project: entry.folder_in_clone().map(Path::to_owned),
+            is_outside: !candidates.are_near,
         });
         if self.setups.len() > SETUPS_MAX {
             self.setups.remove(0);
@@ -310,7 +332,7 @@ impl ProtectedServer {
         }
     }
 
-    pub(super) fn state(&self) -> PathBuf {
+    pub(in crate::cli) fn state(&self) -> PathBuf {
         origin::joined(&self.home, STATE_FOLDER)
             .join("wrap")
             .join(&self.label)
@@ -325,7 +347,7 @@ impl ProtectedServer {
     }
 }
 
-fn rule_file(home: &Path, folder: &str, label: &str) -> PathBuf {
+pub(super) fn rule_file(home: &Path, folder: &str, label: &str) -> PathBuf {
     origin::joined(home, format!("{CONFIG_FOLDER}/{folder}/{label}.yaml"))
 }
 

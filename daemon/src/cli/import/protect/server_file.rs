@@ -123,7 +123,7 @@ pub(super) fn without_exceptions(
 }
 
 /// Writes all of these files or none. One that is a link stays a link.
-pub(super) fn save<'t>(files: impl IntoIterator<Item = (PathBuf, &'t str)>) -> anyhow::Result<()> {
+pub(super) fn save(files: impl IntoIterator<Item = (PathBuf, String)>) -> anyhow::Result<()> {
     let mut changes = Changes::default();
     for (path, text) in files {
         changes.folder(path.parent().unwrap_or(&path).to_owned(), 0o700);

@@ -43,6 +43,7 @@ pub(in crate::cli) const UNSEEN: &str = "Tollgate cannot see a client's own tool
 pub(in crate::cli) struct Coverage {
     pub protected: Vec<ServerRow>,
     pub unprotected: Vec<ServerRow>,
+    pub warnings: Vec<String>,
 }
 
 /// Reads the user's files, and those of the present project and of all that have been protected.
@@ -55,7 +56,10 @@ pub(in crate::cli) fn coverage() -> anyhow::Result<Coverage> {
         rows.extend(survey.decide(file).into_iter().map(|decision| decision.row));
     }
     rows.extend(survey.others(&files));
-    let mut coverage = Coverage::default();
+    let mut coverage = Coverage {
+        warnings: survey.warnings,
+        ..Coverage::default()
+    };
     for mut row in rows.into_iter().filter(|row| row.not_started.is_none()) {
         if row.state == State::New {
             row.leave(remedy_by_name(&row.file));
@@ -263,8 +267,10 @@ fn why_outside(server: &DeclaredServer) -> String {
 }
 
 fn remedy_by_name(file: &Path) -> String {
-    format!(
-        "it does not start through Tollgate yet: run `tollgate protect {}`",
-        quoted(file)
-    )
+    // Only the shells of Unix expand `~`, and only outside quotes.
+    let word = match shown(file).strip_prefix("~/") {
+        Some(below) => format!("~/{}", quoted(below.as_ref())),
+        None => quoted(file),
+    };
+    format!("it does not start through Tollgate yet: run `tollgate protect {word}`")
 }

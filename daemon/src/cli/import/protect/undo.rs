@@ -31,9 +31,12 @@ const BEFORE_UNDO: &str = "before-undo";
 
 fn copy_path(file: &Document, extension: &str) -> anyhow::Result<PathBuf> {
     let name = fingerprint(&dunce::canonicalize(&file.path)?.to_string_lossy());
-    Ok(home()?
-        .join(STATE_FOLDER)
-        .join(format!("protect/{name}.{extension}")))
+    Ok(folder()?.join(format!("{name}.{extension}")))
+}
+
+/// The folder of the copies. Every run of `protect` makes it, even one that can protect nothing.
+pub(super) fn folder() -> anyhow::Result<PathBuf> {
+    Ok(home()?.join(STATE_FOLDER).join("protect"))
 }
 
 fn keep(path: PathBuf, text: &str, changes: &mut Changes) {

@@ -1,7 +1,11 @@
 //! A user's machine, with `tollgate` in its PATH and a project in `home/shop`.
 
 use super::import::Project;
-use crate::{dashboard::Tab, piped::Piped, tollgate_binary};
+use crate::{
+    dashboard::{Tab, between},
+    piped::Piped,
+    tollgate_binary,
+};
 use rustix::{
     fs::{Mode, OFlags},
     pty::{OpenptFlags, grantpt, openpt, ptsname, unlockpt},
@@ -137,6 +141,27 @@ pub struct Dashboard {
     pub tab: Tab,
     pub link: String,
     _process: DashboardProcess,
+}
+
+impl Dashboard {
+    /// The page of a server, after choosing its entry in a file such as `home/shop/.mcp.json`.
+    pub fn entry_page(&self, server: &str, file: &str) -> String {
+        let address = format!("servers/show?name={server}");
+        let page = self.tab.page(&address);
+        let link = format!(r#"<a title="{}""#, file.replacen("home", "~", 1));
+        match page.split_once(&link) {
+            Some((_, rest)) => self.tab.page(&format!(
+                "{address}&entry={}",
+                between(rest, "entry=", "\"")
+            )),
+            None => page,
+        }
+    }
+}
+
+/// The field by which the forms of a server's page name their target.
+pub fn target_field(page: &str) -> (&str, &str) {
+    ("target", between(page, r#"name="target" value=""#, "\""))
 }
 
 struct DashboardProcess {

@@ -119,8 +119,7 @@ pub(super) fn except(wraps: &Wraps, id: &str, scope: ExceptionScope) -> anyhow::
             .collect(),
     };
     for exemption in exemptions {
-        server.change(
-            Some(setup),
+        server.rules_with(setup)?.change(
             &RuleChange::Except(exemption),
             scope == ExceptionScope::AnyCode,
         )?;
@@ -132,7 +131,9 @@ pub(super) fn frees_any_code(wraps: &Wraps, id: &str) -> anyhow::Result<bool> {
     let approval = get(wraps, id)?;
     let entry = wraps.entry(&approval.server)?;
     let called = called_tools(entry, &approval)?;
-    let tools = entry.outlook()?.tools;
+    let server = &entry.server;
+    let listed = server.tools().unwrap_or_default();
+    let tools = server.outlook_under(server.restrictions()?, &listed)?.tools;
     Ok(tools
         .iter()
         .any(|tool| tool.runs_any_code && called.contains(&tool.name)))

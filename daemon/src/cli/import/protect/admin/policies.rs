@@ -62,7 +62,7 @@ pub(super) fn save(wraps: &Wraps, request: &Put, document: &[u8]) -> anyhow::Res
     );
     let whole = server_file::with_policy(&read(&path)?.unwrap_or_default(), text)?;
     entry.server.exceptions_in(&path, &whole)?;
-    server_file::save([(path, whole.as_str())])?;
+    server_file::save([(path, whole)])?;
     Ok(Written {
         version: version(&entry.text()?),
         active: true,

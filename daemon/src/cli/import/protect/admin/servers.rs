@@ -174,9 +174,9 @@ impl Entry {
     }
 
     /// A server that has not run yet has its rules, and no tools.
-    pub(super) fn outlook(&self) -> anyhow::Result<ServerOutlook> {
-        self.server
-            .outlook(&self.server.tools().unwrap_or_default())
+    pub(super) fn outlook(&self, key: Option<&str>) -> anyhow::Result<ServerOutlook> {
+        let server = &self.server;
+        server.outlook(&server.targets()?, key, &server.tools().unwrap_or_default())
     }
 
     pub(super) fn changes(&self) -> anyhow::Result<Changes> {

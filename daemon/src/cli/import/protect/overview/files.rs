@@ -1,7 +1,7 @@
 //! The files with the rules of protected servers. They are known by their places, because a gateway
 //! would reject some of their keys.
 
-use crate::cli::import::protect::{ProtectedServer, rules::BaselineFile};
+use crate::cli::import::protect::{ProtectedServer, policy_folder, rules::BaselineFile};
 use anyhow::Context as _;
 use proto::policy::report::baseline_effects;
 use std::path::{Path, PathBuf};
@@ -21,21 +21,25 @@ pub(in crate::cli) enum RuleKind {
 impl RuleFile {
     /// Those that are there, or that a server would miss.
     pub(in crate::cli) fn all() -> anyhow::Result<Vec<Self>> {
-        let mut files = Vec::new();
+        let mut files = Vec::<Self>::new();
         let mut add = |path: PathBuf, is_needed: bool, kind| {
-            if is_needed || path.exists() {
+            if (is_needed || path.exists()) && files.iter().all(|own| own.path != path) {
                 files.push(Self { path, kind });
             }
         };
         let baseline = BaselineFile::new()?;
         add(baseline.path, baseline.marker.exists(), RuleKind::Baseline);
-        for server in ProtectedServer::all()? {
+        let listed = ProtectedServer::all()?;
+        for server in &listed {
+            for other in policy_folder::unowned(std::slice::from_ref(server), &listed) {
+                add(other.policy(), false, RuleKind::Policy(server.clone()));
+            }
             let is_needed = server.has_policy && server.present_locations().next().is_some();
             add(server.policy(), is_needed, RuleKind::Policy(server.clone()));
             add(
                 server.first_exceptions(),
                 false,
-                RuleKind::Exceptions(server),
+                RuleKind::Exceptions(server.clone()),
             );
         }
         Ok(files)

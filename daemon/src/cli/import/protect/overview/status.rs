@@ -36,6 +36,7 @@ impl Protection {
             exceptions: Vec::new(),
             problems: Vec::new(),
         };
+        status.coverage.warnings.extend(super::unused_policies()?);
         let file = BaselineFile::new()?;
         let baseline = status.usable(file.text().and_then(|text| file.parse(&text)));
         status.posture = baseline.map(|baseline| baseline.posture.as_str());
@@ -73,6 +74,7 @@ impl Protection {
         } else if self.is_fine() {
             parts.push("There are no exceptions.\n".to_owned());
         }
+        parts.extend(self.coverage.warnings.iter().map(|own| plain(own) + "\n"));
         let problems = self.problems.iter();
         parts.extend(problems.map(|why| format!("ERROR: {}\n", printable::lines(why))));
         parts.join("\n")

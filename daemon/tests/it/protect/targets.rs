@@ -1,0 +1,162 @@
+//! Which entry a command, a page, an exception and a file of rules are about.
+
+use super::repositories::{ALLOW, add_repository, edit, git, shop, verdicts};
+use serde_json::{Value, json};
+use std::fs;
+use support::setups::{
+    import::assert_says,
+    protect::{Laptop, SHOP, demo_entry, target_field},
+};
+
+/// What a command prints, without the padding of its tables.
+fn said(laptop: &Laptop, folder: &str, line: &str) -> String {
+    Vec::from_iter(laptop.run_in(folder, line).unwrap().split_whitespace()).join(" ")
+}
+
+fn list_tools(laptop: &Laptop, folder: &str) {
+    let mut wrap = laptop.start(folder).initialized();
+    wrap.request("tools/list", &json!({}));
+    wrap.finish();
+}
+
+fn to_production(entry: &mut Value) {
+    entry["env"] = json!({ "DB_HOST": "production" });
+}
+
+#[test]
+fn tools_is_about_the_entry_of_the_working_directory() {
+    let laptop = shop();
+    git(&laptop, "home/shop", "worktree add ../tree");
+    git(&laptop, "home", "clone shop second");
+    let expect = |folder: &str, outcome: &str| {
+        assert_says(
+            &said(&laptop, folder, "tools demo"),
+            &format!("delete_customer {outcome}"),
+        );
+    };
+    for last in ["home/tree", "home/second"] {
+        list_tools(&laptop, last);
+        expect("home/shop", "passes");
+        expect("home/second", "asks");
+    }
+    edit(&laptop, "home/shop", to_production);
+    expect("home/shop", "asks");
+    expect("home/tree", "passes");
+    assert_says(
+        &said(&laptop, "home", "status"),
+        "in force Claude Code ~/tree",
+    );
+    edit(&laptop, "home/shop", |entry| *entry = demo_entry());
+    assert_says(
+        &laptop.run_in("home/shop", "tools demo").unwrap_err(),
+        "is not protected",
+    );
+    assert_says(
+        &said(&laptop, "home", "status"),
+        "`tollgate protect ~/shop/.mcp.json`",
+    );
+}
+
+#[test]
+fn in_a_project_a_name_means_its_server_and_not_that_of_the_user() {
+    let laptop = shop();
+    let file = json!({ "mcpServers": { "demo": demo_entry() } });
+    laptop.write("home/.cursor/mcp.json", &file.to_string());
+    laptop.protect("--yes").unwrap();
+    list_tools(&laptop, "home/shop");
+    assert_says(&said(&laptop, "home/shop", "tools demo"), "echo denied");
+    assert_says(
+        &laptop.run_in("home", "protect --revoke demo").unwrap_err(),
+        "no exception",
+    );
+    assert_says(&laptop.protect("--revoke demo").unwrap(), "of demo@shop");
+}
+
+#[test]
+fn a_form_gives_no_exception_to_values_that_its_page_has_not_shown() {
+    let laptop = Laptop::protected();
+    list_tools(&laptop, "home/shop");
+    let dashboard = laptop.dashboard();
+    let page = dashboard.entry_page("demo", SHOP);
+    edit(&laptop, "home/shop", to_production);
+    list_tools(&laptop, "home/shop");
+    let fields = [
+        ("name", "demo"),
+        ("tool", "delete_customer"),
+        ("outcome", "passes"),
+        target_field(&page),
+    ];
+    assert_says(
+        &dashboard.tab.submit("servers/outcome", &fields),
+        "changed meanwhile",
+    );
+    dashboard.tab.submit("servers/outcome", &fields[..3]);
+    assert_eq!(verdicts(laptop.start("home/shop"))[2], "approval");
+}
+
+#[test]
+fn an_exception_does_not_reach_an_unknown_copy_with_a_further_variable() {
+    for (folder, file) in [
+        ("home", "home/other/.mcp.json"),
+        ("home/shop", "home/shop/prod.json"),
+    ] {
+        let laptop = Laptop::protected();
+        let deletion = |file: &str| {
+            verdicts(laptop.start_entry(folder, &laptop.json(file)["mcpServers"]["demo"]))[2]
+                .clone()
+        };
+        assert_eq!(deletion(SHOP), "approval");
+        laptop.answering("y", ALLOW).unwrap();
+        let mut copy = laptop.json(SHOP);
+        to_production(&mut copy["mcpServers"]["demo"]);
+        laptop.write(file, &copy.to_string());
+        assert_eq!([file, SHOP].map(deletion), ["approval", "runs"], "{file}");
+    }
+}
+
+#[test]
+fn a_policy_outlasts_the_state_whichever_clone_starts_first() {
+    let laptop = Laptop::of(SHOP, &json!({}));
+    let rules = "hide: [echo]\ntools: { list_customers: { limits: [{ counter: n, max: 1, window: day }] } }";
+    add_repository(&laptop, "home/shop", rules);
+    git(&laptop, "home", "clone shop fix");
+    fs::remove_dir_all(laptop.path("home/.local/state")).unwrap();
+    assert_eq!(
+        verdicts(laptop.start("home/fix")),
+        ["hidden", "runs", "approval"]
+    );
+    assert_says(&laptop.protect("--yes").unwrap(), "demo@shop.yaml");
+    add_repository(&laptop, "home/unrelated/shop", "");
+    assert_eq!(
+        verdicts(laptop.start("home/shop")),
+        ["hidden", "limit", "approval"]
+    );
+    assert_says(&said(&laptop, "home", "check --strict"), "demo@shop.yaml");
+}
+
+#[test]
+fn check_and_status_name_the_policy_of_a_renamed_server() {
+    let laptop = shop();
+    laptop.write(
+        SHOP,
+        &json!({ "mcpServers": { "renamed": demo_entry() } }).to_string(),
+    );
+    laptop.protect("--yes").unwrap();
+    for line in ["check", "status"] {
+        assert_says(
+            &said(&laptop, "home", line),
+            "demo@shop.yaml applies to no known server",
+        );
+    }
+}
+
+#[test]
+fn undoing_all_reaches_a_worktree_in_which_nothing_has_started() {
+    let laptop = shop();
+    git(&laptop, "home/shop", "worktree add ../tree");
+    laptop.run_in("home", "protect --undo --all --yes").unwrap();
+    assert_eq!(
+        laptop.json("home/tree/.mcp.json")["mcpServers"]["demo"],
+        demo_entry()
+    );
+}
