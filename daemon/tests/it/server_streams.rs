@@ -31,6 +31,8 @@ struct Announcer(Arc<Mutex<State>>);
 struct State {
     is_modern: bool,
     is_harmful: bool,
+    sessions_max: Option<usize>,
+    keeps_only_newest: bool,
     /// The statuses of the next requests for a stream.
     refusals: Vec<&'static str>,
     /// By the number of the session, or of the subscription.
@@ -72,6 +74,16 @@ impl Announcer {
         let result = match message["method"].as_str().unwrap_or(verb) {
             "server/discover" if state.is_modern => {
                 json!({ "supportedVersions": ["2026-07-28"], "capabilities": offered })
+            }
+            "initialize"
+                if state
+                    .sessions_max
+                    .is_some_and(|max| state.begun >= state.ended + max) =>
+            {
+                return reply(to, "503 Full", "text/plain", "");
+            }
+            _ if state.keeps_only_newest && (1..state.begun).contains(&session) => {
+                return reply(to, "404 Not Found", "text/plain", "");
             }
             "initialize" if !state.is_modern => {
                 state.begun += 1;
@@ -324,4 +336,54 @@ fn a_list_is_reused_only_while_its_changes_would_be_heard() {
         stream.shutdown(std::net::Shutdown::Both).unwrap();
     }
     eventually("the gap outdates the list", || !is_harmful());
+}
+
+#[test]
+fn the_listener_of_a_posture_gives_its_session_up_for_an_agent() {
+    for (path, tool) in [("", "s_tidy"), ("s", "tidy")] {
+        let server = Announcer::default();
+        server.state().sessions_max = Some(2);
+        let token = new_token();
+        let gate = server.gate(json!({}), RULES[0].1, &[&token]);
+        let call = |client: &Client| client.legacy_call(tool, json!({})).text();
+        let clients = [(); 2].map(|()| {
+            let mut client = gate.client(path, &token);
+            client.initialize(LEGACY);
+            assert!(call(&client).contains("tidied up"), "{tool}");
+            client
+        });
+        server.state().is_harmful = true;
+        assert!(clients.iter().all(|client| call(client).contains("DENIED")));
+    }
+}
+
+#[test]
+fn a_server_that_keeps_only_its_newest_session_is_left_to_the_agent() {
+    let _simulation = Simulation::beside_processes();
+    for (path, tool) in [("", "s_tidy"), ("s", "tidy")] {
+        let server = Announcer::default();
+        server.state().keeps_only_newest = true;
+        let token = new_token();
+        let gate = server.gate(json!({}), RULES[0].1, &[&token]);
+        let mut client = gate.client(path, &token);
+        client.initialize(LEGACY);
+        let call = || client.legacy_call(tool, json!({})).text();
+        assert!(call().contains("tidied up"), "{tool}");
+        pause(Duration::from_secs(331));
+        assert!(call().contains("tidied up"), "{tool}");
+        server.state().is_harmful = true;
+        assert!(call().contains("DENIED"), "{tool}");
+    }
+}
+
+#[test]
+fn the_listener_of_a_posture_ends_its_session_when_the_node_stops() {
+    let server = Announcer::default();
+    let token = new_token();
+    let mut gate = server.gate(json!({}), RULES[0].1, &[&token]);
+    assert!(passes(&agent(&gate, &token, true)));
+    server.await_streams(1);
+    gate.signal(rustix::process::Signal::INT);
+    gate.wait();
+    eventually("it has ended", || server.state().ended == 1);
 }

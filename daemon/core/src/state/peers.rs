@@ -51,6 +51,38 @@ pub struct Preface {
     /// No request follows: the session with this key was renewed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub moved_session: Option<u64>,
+    /// No request follows: the first node has learned this of a server.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub server_news: Option<ServerNews>,
+    #[serde(default)]
+    pub lister: Lister,
+}
+
+/// For whom a list is requested on a shared connection.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Lister {
+    /// The session with this key.
+    Session(u64),
+    /// A Legacy client that has no session yet.
+    Beginning,
+    /// A Modern client, or one of a node that does not say.
+    #[default]
+    Modern,
+}
+
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub struct ServerNews {
+    /// A hash of the server's name.
+    pub server: u64,
+    pub event: ServerEvent,
+}
+
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub enum ServerEvent {
+    /// It has announced other tools or prompts, perhaps to one session alone.
+    DefinitionsChanged,
+    /// It has dropped one session for another.
+    SessionDisplaced,
 }
 
 impl Preface {
@@ -62,6 +94,8 @@ impl Preface {
             continues_call: false,
             is_admin: false,
             moved_session: None,
+            server_news: None,
+            lister: Lister::Modern,
         }
     }
 }

@@ -101,6 +101,18 @@ fn agents_that_only_list_share_a_session_and_a_process_until_the_last_has_gone()
 }
 
 #[test]
+fn successive_agents_that_only_list_share_a_process_which_makes_way_for_any_other() {
+    let (gate, token) = gate(&json!({ "s": command() }), "");
+    let [first, second] = [(); 2].map(|()| {
+        end(&listed(&gate, &token, NEWEST));
+        gate.commands()
+    });
+    assert_eq!((first.len(), &first), (1, &second));
+    gate.client("s", &token).initialize(NEWEST);
+    assert!(!gate.commands().contains(&first[0]));
+}
+
+#[test]
 fn a_session_that_has_only_listed_is_ended_when_it_is_idle_and_when_its_node_stops() {
     let _simulation = Simulation::start();
     let (server, _) = numbering();

@@ -38,6 +38,11 @@ pub async fn accept_peers(worker: Rc<Worker>, connections: Arc<Connections>) {
             if let Some(key) = preface.moved_session {
                 return worker.shared.sessions.hear_move(key).await;
             }
+            if let Some(news) = preface.server_news
+                && let Some(view) = worker.shared.views.load()
+            {
+                return worker.shared.sessions.hear_news(news, &view);
+            }
             if preface.is_admin {
                 return worker.shared.peers.pass_to_admin(relayed);
             }
@@ -48,6 +53,7 @@ pub async fn accept_peers(worker: Rc<Worker>, connections: Arc<Connections>) {
                 via: Some(Via {
                     node: relayed.origin,
                     hops: preface.hops,
+                    lister: preface.lister,
                 }),
             };
             // The first node tells its client of a failure.

@@ -101,8 +101,7 @@ pub fn identify(
         read_ns,
         permit,
         batch_index: None,
-        is_for_legacy_client: false,
-
+        lister: connection.via.map(|via| via.lister).unwrap_or_default(),
         clearance: None,
         facts: None,
     });

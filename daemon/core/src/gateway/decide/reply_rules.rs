@@ -123,9 +123,13 @@ pub fn note(mut findings: Findings, exchange: &mut Exchange) {
     let shared = exchange.decision.shared();
     let caller = &exchange.decision.caller;
     let ReplyProgress { policy, rules, .. } = &*exchange.progress;
-    if let Some((_, profile)) = &caller.upstream {
+    if let Some((server, profile)) = &caller.upstream {
         if findings.has_list_changed {
             profile.list_changes.note_definitions();
+            // Only a session at an HTTP server has its calls judged on several nodes.
+            if server.http().is_some() {
+                shared.sessions.announce_change(&server.name);
+            }
         }
         if findings.have_resources_changed {
             profile.list_changes.note_resources();

@@ -174,7 +174,7 @@ fn delays_head(members: &Members<'_>, binding: &Binding) -> bool {
     let server = &binding.server;
     members.own(binding).is_some()
         || server.http().is_some()
-            && members.worker.shared.sessions.profile(server).is_legacy()
+            && !members.worker.shared.sessions.profile(server).is_modern()
             && members.last(binding, ListKind::Tools).is_some()
 }
 

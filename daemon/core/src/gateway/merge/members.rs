@@ -20,12 +20,13 @@ use crate::{
     net::http_io::Response,
     servers::{
         catalog::{FetchedList, LIST_WAIT, ListForm, ListId, ListKind, Listing},
-        sessions::{Claims, ConnectionOwner, Lister, Session, Unavailable},
+        sessions::{Claims, Session, Unavailable},
         upstream::{
             messages::Messages,
             pages::{ListEnd, PAGES_MAX, follow, own_id, page_in},
         },
     },
+    state::peers::Lister,
 };
 use futures_util::{FutureExt, StreamExt, stream::FuturesUnordered};
 use http::Method;
@@ -59,9 +60,9 @@ impl ClientInfo {
         }
     }
 
-    fn lister(&self) -> Lister<'_> {
+    fn lister(&self) -> Lister {
         match &self.session {
-            Some(session) => Lister::Session(session),
+            Some(session) => Lister::Session(session.key),
             None if self.is_modern => Lister::Modern,
             None => Lister::Beginning,
         }
@@ -267,15 +268,9 @@ impl<'a> Members<'a> {
             context.headers.remove(FieldName::McpName);
         } else {
             context.headers.remove(FieldName::McpSessionId);
-            context.is_for_legacy_client = !self.client.is_modern;
+            context.lister = self.client.lister();
             headers::make_modern(&mut context.headers, method);
             request = bridge::modern_request(&request, self.client.capabilities.clone(), None);
-            let access = self.worker.access(&context.caller, &context.view.bounds)?;
-            let shared = ConnectionOwner::Grant(self.token(), &self.client.capabilities);
-            self.worker
-                .shared
-                .sessions
-                .note_lister(shared, self.client.lister(), &access);
         }
         Some((context, request))
     }

@@ -32,6 +32,9 @@ use serde_json::json;
 use std::rc::Rc;
 use tokio::time::timeout;
 
+/// The session needs the connection to `params.server` on which it has listed. `params.calls` says
+/// whether that is for a call of a tool.
+const CLAIMED: &str = "notifications/tollgate/claimed";
 /// The session has got a connection to `params.server`.
 const CONNECTED: &str = "notifications/tollgate/connected";
 /// Its client has ended it.
@@ -51,10 +54,23 @@ async fn tell_nodes(members: &Members<'_>, message: &Bytes) {
 
 /// Acts on a notification of another node; `false`: the message is none.
 pub async fn hear(members: &Members<'_>, message: &Envelope<'_>) -> bool {
+    let named = || members.get(&message.param("server")?.as_str()?);
     match message.method {
+        CLAIMED => {
+            if let Some(session) = &members.client.session
+                && let Some(context) =
+                    named().and_then(|binding| members.context_at(&binding.server.name))
+                && let Some(mut access) =
+                    members.worker.access(&context.caller, &context.view.bounds)
+            {
+                access.calls_tool =
+                    message.param("calls").and_then(|calls| calls.as_bool()) == Some(true);
+                let sessions = &members.worker.shared.sessions;
+                Box::pin(sessions.hand_over_listing(session, members.token(), &access)).await;
+            }
+        }
         CONNECTED => {
-            let server = message.param("server").and_then(|server| server.as_str());
-            if let Some(binding) = server.and_then(|server| members.get(&server)) {
+            if let Some(binding) = named() {
                 look_for_own(members, binding).await;
                 move_to_own(members, binding).await;
             }
@@ -76,6 +92,34 @@ pub async fn hear(members: &Members<'_>, message: &Envelope<'_>) -> bool {
         _ => return false,
     }
     true
+}
+
+/// If the session has listed on another node's connection, has that node make it the session's own.
+/// The request with this `context` and `method` then finds it in the ledger, or else opens one.
+pub async fn claim_listing(
+    worker: &Worker,
+    endpoint: &RequestContext,
+    context: &RequestContext,
+    session: &Session,
+    method: &str,
+) {
+    let shared = &worker.shared;
+    let bounds = &context.view.bounds;
+    let token = headers::bearer(&context.headers).unwrap_or_default();
+    if let Some(access) = worker.access(&context.caller, bounds)
+        && let Some(node) = shared.sessions.listing_node(session, token, &access).await
+    {
+        let params = json!({ "server": &*access.server.name, "calls": method == "tools/call" });
+        let claimed = mcp::notification(CLAIMED, &params).into();
+        Box::pin(pass::tell_node(
+            shared,
+            endpoint,
+            node,
+            &claimed,
+            bounds.list_wait,
+        ))
+        .await;
+    }
 }
 
 /// Makes a new connection of the session ready for its first request: the session's stream hears it, on whichever node that is,
@@ -113,8 +157,11 @@ pub async fn prepare(
 
 /// Gives the session a connection of its own before any call does. The list that follows reports a failure.
 pub async fn connect(members: &Members<'_>, binding: &Binding) {
-    let _ = members.response(binding, true, "ping", &json!({})).await;
-    if let Some(session) = &members.client.session {
+    if let Some(session) = &members.client.session
+        && let Some(context) = members.context_at(&binding.server.name)
+    {
+        claim_listing(members.worker, members.context, &context, session, "ping").await;
+        let _ = members.response(binding, true, "ping", &json!({})).await;
         prepare(
             members.worker,
             members.context,

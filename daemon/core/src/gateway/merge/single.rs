@@ -15,6 +15,7 @@ use crate::{
             record::Recorder,
             scan,
             state::Worker,
+            stopped,
         },
         route::ClientProtocol,
     },
@@ -147,6 +148,26 @@ impl FirstCall {
             .await
         {
             return Err(error::SESSION_UNKNOWN.reply(message.request_id()));
+        }
+        let asked = (message, protocol.era);
+        let is_stopped = stopped::check(
+            &worker.shared,
+            &context.view,
+            &context.caller,
+            asked,
+            recorder.request(),
+        )
+        .is_err();
+        if !is_stopped && message.request_id().is_some() && context.permit.is_some() {
+            session::claim_listing(
+                worker,
+                &self.endpoint,
+                context,
+                &self.session,
+                message.method,
+            )
+            .await;
+            context.set_now(clock::now());
         }
         let next = call::decide(worker, context, message, body, protocol, recorder).await;
         if let Some(access) = worker.access(&context.caller, &context.view.bounds) {

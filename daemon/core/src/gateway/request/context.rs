@@ -8,6 +8,7 @@ use crate::{
         catalog::{ReaderKey, Stamp},
         upstream::bridge::Bridge,
     },
+    state::peers::Lister,
 };
 use bytes::Bytes;
 use proto::{
@@ -35,6 +36,7 @@ pub struct ConnectionInfo {
 pub struct Via {
     pub node: NodeId,
     pub hops: u8,
+    pub lister: Lister,
 }
 
 /// A request whose caller is identified.
@@ -56,8 +58,8 @@ pub struct RequestContext {
     pub permit: Option<Permit>,
     /// The position of its message in a batch.
     pub batch_index: Option<u32>,
-    /// The gateway sends this Modern request for a Legacy client.
-    pub is_for_legacy_client: bool,
+    /// For whom the gateway sends this, if it is a Modern request of its own.
+    pub lister: Lister,
     /// What people have approved, for the one decision that follows a wait.
     pub clearance: Option<Box<Clearance>>,
     /// `None`: nothing had to be found out.
@@ -149,8 +151,7 @@ impl RequestContext {
             read_ns: now.boot_ns,
             permit: None,
             batch_index: None,
-            is_for_legacy_client: false,
-
+            lister: Lister::Modern,
             clearance: None,
             facts: None,
         })

@@ -26,6 +26,7 @@ use crate::{
         },
         upstream::{Connection, Error, ErrorKind},
     },
+    state::peers::Lister,
 };
 use http::Method;
 use proto::{
@@ -454,7 +455,7 @@ async fn find(
     access.is_listing = context.caller.is_member && message.is_some_and(is_listing);
     access.is_listening = access.is_listing
         && message.is_some_and(|message| message.method == "subscriptions/listen");
-    access.is_for_modern_client = protocol.era == Era::Modern && !context.is_for_legacy_client;
+    access.is_for_modern_client = protocol.era == Era::Modern && context.lister == Lister::Modern;
     access.began_ns = Some(context.began_ns);
     let capabilities = protocol.capabilities(message);
     let owner = protocol.owner(context, &capabilities);
@@ -462,6 +463,9 @@ async fn find(
     access.calls_tool = message.is_some_and(|message| message.method == "tools/call")
         && (context.caller.is_member || owner.is_shared(&access) || access.holds_sessions());
     access.is_listening |= message.is_none() && sessions.has_made_room(owner, &access);
+    if access.is_listing && owner.is_shared(&access) {
+        sessions.note_lister(owner, context.lister, &access);
+    }
     let looking = async {
         // A response or a notification is about the session that was lost, and would mean something else in a new one.
         let renews = message.is_none_or(|message| message.kind == Kind::Request);

@@ -1,7 +1,10 @@
 //! Begins a session: at the server if that has sessions for single clients, otherwise in the id alone.
 
 use crate::{
-    base::{clock, view::State},
+    base::{
+        clock,
+        view::{PinMode, State},
+    },
     gateway::{
         exchange::{Decision, ReplyProgress},
         request::{
@@ -67,7 +70,14 @@ pub async fn initialize(
         describe(shared, access, &session, id).await?
     } else {
         let (was_sse, deadline) = (profile.is_sse(), progress.deadline.into());
-        let greeting = Box::pin(greet(shared, access, &mut session, call, id));
+        let greeting = Box::pin(async {
+            let tried = greet(shared, access, &mut session, call.clone(), id).await;
+            let is_declined = tried.is_ok() && session.location.is_none();
+            if is_declined && access.end_watch().await {
+                return greet(shared, access, &mut session, call, id).await;
+            }
+            tried
+        });
         let tried = timeout_at(deadline, greeting).await;
         let tried = tried.map_err(|_| error::TIMEOUT.reply(id))?;
         let is_doubtful = match &tried {
@@ -101,6 +111,11 @@ pub async fn initialize(
             refused => return refused,
         }
     };
+    let needs_watch = access.server.rules.pin == PinMode::Enforce
+        || progress.policy.iter().any(|policy| policy.has_posture());
+    if needs_watch && shared.tenancy().watches_servers {
+        shared.sessions.expect_watch(&session, access);
+    }
     progress.session_id = Some(session.seal(shared.holder(&decision.caller, clock::now())));
     Ok(reply)
 }

@@ -73,6 +73,8 @@ impl Passed<'_> {
         Preface {
             is_admin: false,
             moved_session: None,
+            server_news: None,
+            lister: context.lister,
             client: context.connection.peer,
             hops: context
                 .connection
@@ -215,6 +217,19 @@ pub async fn to_all_nodes(shared: &SharedState, context: &RequestContext, body: 
     if context.connection.via.is_some() || body.len() > crate::base::budget::UNCOUNTED_BYTES {
         return;
     }
+    let others = shared.peers.others().await.into_iter();
+    let told = others.map(|node| tell_node(shared, context, node, body, ALL_NODES_WAIT));
+    let _ = timeout(ALL_NODES_WAIT, join_all(told)).await;
+}
+
+/// Sends such a message to one node, which has `wait` to act on it if it can be reached at once.
+pub async fn tell_node(
+    shared: &SharedState,
+    context: &RequestContext,
+    node: NodeId,
+    body: &Bytes,
+    wait: Duration,
+) {
     let passed = Passed {
         verb: &Method::POST,
         path: context.caller.path(),
@@ -223,25 +238,15 @@ pub async fn to_all_nodes(shared: &SharedState, context: &RequestContext, body: 
         is_endless: false,
         continues_call: true,
     };
-    let deadline = clock::tokio_instant() + ALL_NODES_WAIT;
-    let send = async |node| {
-        let stream = shared
-            .peers
-            .try_connect(node, passed.preface(context))
-            .await
-            .ok()?;
-        send_over(
+    let connecting = shared.peers.try_connect(node, passed.preface(context));
+    if let Ok(Ok(stream)) = timeout(ALL_NODES_WAIT, connecting).await {
+        let deadline = clock::tokio_instant() + wait;
+        let _ = send_over(
             stream,
             passed.request(context),
             deadline,
             &context.view.bounds,
         )
-        .await
-        .ok()
-    };
-    let _ = timeout(
-        ALL_NODES_WAIT,
-        join_all(shared.peers.others().await.into_iter().map(send)),
-    )
-    .await;
+        .await;
+    }
 }

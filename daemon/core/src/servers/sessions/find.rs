@@ -101,7 +101,7 @@ impl Sessions {
         if matches!(state.presence, Presence::LeftAt(_)) {
             state.presence = Presence::Unknown;
         }
-        if !state.phase().routes(|| self.needs_record(access)) {
+        if !state.phase().routes(access.is_listing) {
             return None;
         }
         slot.confirm(&mut state, &self.peers, access.bounds.session_life);
@@ -222,7 +222,7 @@ impl Sessions {
             was_lost = former.is_some();
             match Opener::new(self, slot, owner, access).open().await? {
                 Outcome::Misjudged => return Ok(None),
-                Outcome::Begun => self.report_renewal(slot, former).await,
+                Outcome::Begun => self.report_renewal(slot, former, access).await,
                 Outcome::Continued | Outcome::Overtaken | Outcome::Sessionless => {}
             }
         }
@@ -252,9 +252,10 @@ impl Sessions {
     }
 
     /// Tells the other nodes and the log of a new session, if it replaces a `former` one.
-    async fn report_renewal(&self, slot: &Slot, former: Option<Location>) {
+    async fn report_renewal(&self, slot: &Slot, former: Option<Location>, access: &Access<'_>) {
         if matches!(former, Some(Location::Server(_) | Location::Negotiated(..))) {
             self.announce_move(slot.key.id).await;
+            Box::pin(self.check_displacement(access)).await;
         }
         if former.is_some() && (!slot.is_shared || slot.state().usage() == Usage::Restarted) {
             tracing::info!(target: LOG, server = %slot.server, session = %slot.name, "a lost session was opened again");

@@ -17,7 +17,7 @@ pub(super) enum Phase {
     Vacant,
     /// Another node may have renewed it, so the ledger is asked before it is used.
     Doubtful,
-    /// It is shared, and has served only lists. No other node knows of it, so this one may give it
+    /// It is shared, and has served only lists. No other node knows its id, so this one may give it
     /// to a client or end it.
     Listing,
     /// It is at its location.
@@ -67,10 +67,10 @@ impl Phase {
 
     /// Whether a request can be routed by the location. Otherwise it asks the ledger, and then
     /// records the session or opens another.
-    pub(super) fn routes(self, needs_record: impl FnOnce() -> bool) -> bool {
+    pub(super) fn routes(self, is_for_list: bool) -> bool {
         match self {
             Self::Open | Self::Translated | Self::Ended => true,
-            Self::Listing => !needs_record(),
+            Self::Listing => is_for_list,
             Self::Vacant | Self::Doubtful | Self::Lost | Self::Displaced => false,
         }
     }
@@ -103,11 +103,11 @@ mod tests {
     #[test]
     fn a_connection_that_has_only_listed_serves_no_call_until_it_is_recorded() {
         let listing = Vacant.after(OpenedToList);
-        assert!(listing.routes(|| false));
+        assert!(listing.routes(true));
         for event in NEWS {
-            assert!(!listing.after(event).routes(|| true), "{event:?}");
+            assert!(!listing.after(event).routes(false), "{event:?}");
         }
-        assert!(listing.after(Opened).routes(|| true));
+        assert!(listing.after(Opened).routes(false));
     }
 
     #[test]

@@ -1,22 +1,24 @@
 //! The shared connection on which sessions at an endpoint for several servers list before they call.
 //!
-//! The first session that calls adopts it, so that a server sees one session for one agent. Its
-//! [`Listers`] say who else needs it, and it ends when they have all gone. The ledger does not
-//! have it, so this node must end it at the server too, which [`AbandonedSessions`] sees to.
+//! One node holds it, and the others pass their lists there. The first session that calls adopts it,
+//! so that a server sees one session for one agent. Otherwise it ends after its last lister. The
+//! ledger lacks its id, so this node must end it at the server, which [`AbandonedSessions`] sees to.
 
 use super::{
     Access, ConnectionOwner, ServerLink, Session, Sessions,
-    id::Usage,
+    id::{Located, Location, Usage},
     life::Phase,
+    location_key,
     slot::{HeldConnection, Slot, SlotState},
 };
 use crate::{
     base::clock,
     lock,
     servers::upstream::{Context, client::Client},
+    state::peers::Lister,
 };
 use futures_util::{StreamExt, stream};
-use proto::mcp::Era;
+use proto::{id::NodeId, mcp::Era};
 use std::{
     sync::{Arc, Mutex},
     time::Duration,
@@ -28,62 +30,11 @@ const ADOPTION_TRIES: usize = 100;
 const ADOPTION_PAUSE: Duration = Duration::from_millis(10);
 /// How long a call waits for a session at an HTTP server, where a second one costs little.
 const HTTP_ADOPTION_WAIT: Duration = Duration::from_secs(1);
-/// Most sessions that are told apart on one connection.
-const LISTERS_MAX: usize = 1_024;
+/// How long a process outlasts its last lister, so that successive agents do not start one each.
+const PROCESS_GRACE: Duration = Duration::from_secs(5);
 /// How many abandoned sessions are ended at a time, and after which time the rest is given up.
 const ENDINGS_MAX: usize = 32;
 const ENDINGS_WAIT: Duration = Duration::from_secs(60);
-
-/// Who needs a shared connection for lists.
-#[derive(Debug, PartialEq)]
-pub(super) enum Listers {
-    /// Nobody has said so yet. It may have been opened for a session that is just beginning.
-    Unknown,
-    /// The sessions with these keys.
-    Sessions(Vec<u64>),
-    /// Clients that do not say when they leave, so it stays until it is idle.
-    Uncounted,
-}
-
-/// For whom a request on a shared connection is made.
-#[derive(Clone, Copy)]
-pub(crate) enum Lister<'a> {
-    Session(&'a Session),
-    /// A Legacy client that has no session yet.
-    Beginning,
-    Modern,
-}
-
-impl Listers {
-    fn add(&mut self, lister: Lister<'_>) {
-        match (&mut *self, lister) {
-            (Self::Unknown, Lister::Session(new)) => *self = Self::Sessions(vec![new.key]),
-            (Self::Sessions(keys), Lister::Session(new)) if keys.contains(&new.key) => {}
-            (Self::Sessions(keys), Lister::Session(new)) if keys.len() < LISTERS_MAX => {
-                keys.push(new.key);
-            }
-            (Self::Sessions(keys), Lister::Beginning) if keys.is_empty() => *self = Self::Unknown,
-            (_, Lister::Beginning) => {}
-            (_, Lister::Session(_) | Lister::Modern) => *self = Self::Uncounted,
-        }
-    }
-
-    fn remove(&mut self, session: &Session) {
-        match self {
-            Self::Unknown => *self = Self::Sessions(Vec::new()),
-            Self::Sessions(keys) => keys.retain(|key| *key != session.key),
-            Self::Uncounted => {}
-        }
-    }
-
-    fn have_left(&self) -> bool {
-        matches!(self, Self::Sessions(keys) if keys.is_empty())
-    }
-
-    fn any(&self, test: impl Fn(u64) -> bool) -> bool {
-        matches!(self, Self::Sessions(keys) if keys.iter().copied().any(test))
-    }
-}
 
 /// Which connection a session takes for its own.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -126,33 +77,89 @@ impl HeldConnection {
     }
 }
 
+impl Slot {
+    /// Whether its connection has only listed, and all who have listed on it are gone.
+    pub(super) fn has_lost_listers(&self, state: &SlotState) -> bool {
+        state.phase() == Phase::Listing && state.listers.have_left() && self.calls.in_use() == 0
+    }
+}
+
 impl Sessions {
-    /// Whether other nodes must be able to find the shared connection that this request takes. A
-    /// Modern client goes on to call on the one that has listed, through any node.
-    pub(super) fn needs_record(&self, access: &Access<'_>) -> bool {
-        !access.is_listing || access.is_for_modern_client && self.peers.are_possible()
+    /// The other node on whose connection the session lists.
+    pub(crate) async fn listing_node(
+        &self,
+        session: &Session,
+        token: &[u8],
+        access: &Access<'_>,
+    ) -> Option<NodeId> {
+        if !self.peers.are_possible()
+            || access.is_stateless()
+            || self.has_own(session, access.server.scope())
+        {
+            return None;
+        }
+        let shared = ConnectionOwner::Grant(token, &session.capabilities);
+        let known = self
+            .shared_slot(shared, access)
+            .and_then(|slot| slot.state().located.clone());
+        let key = location_key(access.grant, shared.key(access));
+        let located = match known {
+            Some(located) => located,
+            None => Located::decode(&self.peers.location(key).await?)?,
+        };
+        let Location::Node(node, None) = located.location else {
+            return None;
+        };
+        (node != self.peers.own()).then_some(node)
+    }
+
+    /// Lets a session adopt the connection of this node for a request that another node has.
+    pub(crate) async fn hand_over_listing(
+        &self,
+        session: &Session,
+        token: &[u8],
+        access: &Access<'_>,
+    ) {
+        let shared = ConnectionOwner::Grant(token, &session.capabilities);
+        let has_one = self.shared_slot(shared, access).is_some_and(|slot| {
+            let is_opening = slot.turn.try_lock().is_err();
+            let state = slot.state();
+            is_opening || state.held.is_some() && state.usage().after_loss() == Usage::Unused
+        });
+        // After a failure the other node tries by itself, and tells its client.
+        if has_one
+            && self
+                .renew(ConnectionOwner::Member(session, token), access)
+                .await
+                .is_ok()
+        {
+            self.note_unsent_call(session, access);
+            if self.has_ended(session) {
+                self.end_own(session, access, true).await;
+            }
+        }
     }
 
     /// Notes for whom a request is made on a shared connection.
     pub(crate) fn note_lister(
         &self,
         shared: ConnectionOwner<'_>,
-        lister: Lister<'_>,
+        lister: Lister,
         access: &Access<'_>,
     ) {
         // A list may outlast its session's need for the connection.
-        let has_left = matches!(lister, Lister::Session(session)
-            if self.has_ended(session) || self.has_own(session, access.server.scope()));
+        let has_left = matches!(lister, Lister::Session(key)
+            if self.has_left_listing(key, access.server.scope()));
         if !has_left && !access.is_stateless() {
             let slot = self.slot(shared, access);
             let mut state = slot.state();
             state.used = clock::instant();
-            state.listers.add(lister);
+            state.listers.add(lister, access.is_listening);
         }
     }
 
     /// Notes that a session no longer lists on the shared connection. If it was the last one, the
-    /// future ends that connection.
+    /// future ends the session at the HTTP server.
     pub(crate) fn leave_listing(
         &self,
         session: &Session,
@@ -162,29 +169,28 @@ impl Sessions {
         let slot =
             self.shared_slot(ConnectionOwner::Grant(token, &session.capabilities), access)?;
         let mut state = slot.state();
-        state.listers.remove(session);
-        let mut held = self.take_if_left(&slot, &mut state)?;
-        let client = held.keep_at_server();
-        let connection = held.link.connection().clone();
+        if state.listers.any(|known| known.key == session.key) {
+            state.used = clock::instant();
+        }
+        state.listers.remove(session.key);
+        let client = self.take_if_left(&slot, &mut state)?.keep_at_server()?;
         let context = access.context();
-        Some(async move {
-            match client {
-                Some(client) => client.close(&context).await,
-                None => connection.make_room().await,
-            }
-        })
+        Some(async move { client.close(&context).await })
     }
 
-    /// Takes a connection that has only listed, if all who have listed on it are gone.
+    /// Takes a connection that has lost its listers, and a process only after [`PROCESS_GRACE`].
     pub(super) fn take_if_left(
         &self,
         slot: &Slot,
         state: &mut SlotState,
     ) -> Option<HeldConnection> {
-        let is_left = state.phase() == Phase::Listing && state.listers.have_left();
+        if !slot.has_lost_listers(state) {
+            return None;
+        }
+        let is_due = clock::since(state.used) >= PROCESS_GRACE;
         let held = state
             .held
-            .take_if(|_| is_left && slot.calls.in_use() == 0)?;
+            .take_if(|held| is_due || held.server.http().is_some())?;
         self.occupancy.discount(slot);
         Some(held)
     }
@@ -212,12 +218,9 @@ impl Sessions {
         let lacks_roots = access.server.roots && session.capabilities.answers("roots/list");
         let is_wanted = |state: &SlotState, client: &Client| {
             // Whoever else listens would have to connect and list again.
-            let others_listen = match &state.listers {
-                Listers::Uncounted => slot.streams.in_use() > 0,
-                known @ (Listers::Unknown | Listers::Sessions(_)) => {
-                    known.any(|key| key != session.key && self.has_stream(key))
-                }
-            };
+            let listers = &state.listers;
+            let others_listen = listers.others_listen(session.key, slot.streams.in_use())
+                || listers.any(|known| known.key != session.key && self.has_stream(known.key));
             let suits = !lacks_roots && client.version <= session.version && !others_listen;
             // Any node may take over a session whose id is in the ledger.
             client.connection.is_held()
@@ -234,6 +237,14 @@ impl Sessions {
             .ok()??;
         if !client.connection.is_held() {
             self.occupancy.discount(&slot);
+            // It will be recorded as used, so another node that found it lost would tell the agent.
+            let context = access.context();
+            if self.peers.are_possible()
+                && timeout(HTTP_ADOPTION_WAIT, Box::pin(client.is_broken(&context))).await
+                    == Ok(true)
+            {
+                return None;
+            }
         } else if client.era() == Era::Modern || lacks_roots {
             drop(held);
             client.connection.make_room().await;
@@ -275,13 +286,16 @@ impl Sessions {
 
     /// Whether a session that lists on this connection has its stream open.
     pub(super) fn has_listening_lister(&self, state: &SlotState) -> bool {
-        state.phase() == Phase::Listing && state.listers.any(|key| self.has_stream(key))
+        state.phase() == Phase::Listing && state.listers.any(|known| self.has_stream(known.key))
     }
 
     /// Abandons the sessions that only this node knows, because it stops.
     pub(crate) fn abandon_listings(&self) {
         for slot in &self.slots {
             slot.state().held.take_if(|held| held.unrecorded.is_some());
+        }
+        for known in &self.profiles {
+            lock(&self.abandoned.0).extend(known.1.watches.stop_all());
         }
     }
 
@@ -296,44 +310,5 @@ impl Sessions {
                 .for_each_concurrent(ENDINGS_MAX, |client| client.close(&context));
             let _ = timeout(ENDINGS_WAIT, ending).await;
         })
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn session() -> Session {
-        Session::new("2025-11-25", Default::default())
-    }
-
-    #[test]
-    fn a_connection_is_left_when_its_last_session_has_gone_and_no_other_begins() {
-        let sessions = [session(), session()];
-        let mut listers = Listers::Unknown;
-        for session in sessions.iter().chain(&sessions) {
-            listers.add(Lister::Session(session));
-        }
-        for session in &sessions {
-            assert!(!listers.have_left());
-            listers.remove(session);
-        }
-        assert!(listers.have_left());
-        listers.add(Lister::Beginning);
-        assert!(!listers.have_left());
-    }
-
-    #[test]
-    fn modern_clients_and_a_crowd_are_not_counted_and_never_leave() {
-        let crowd = Vec::from_iter((0..=LISTERS_MAX).map(|_| session()));
-        for all in [
-            vec![Lister::Modern],
-            crowd.iter().map(Lister::Session).collect(),
-        ] {
-            let mut listers = Listers::Unknown;
-            all.into_iter().for_each(|lister| listers.add(lister));
-            crowd.iter().for_each(|session| listers.remove(session));
-            assert_eq!(listers, Listers::Uncounted);
-        }
     }
 }

@@ -32,7 +32,11 @@ const FOR_STREAM_MAX: usize = 16;
 
 /// Here and below, `server` is a [`Server::scope`](crate::base::view::Server::scope).
 pub(super) fn key(session: &Session, server: &str) -> u64 {
-    hash(&[server.as_bytes(), &session.key.to_le_bytes()])
+    key_at(session.key, server)
+}
+
+fn key_at(session_key: u64, server: &str) -> u64 {
+    hash(&[server.as_bytes(), &session_key.to_le_bytes()])
 }
 
 /// The session that one caller has last used at one server, with the key of its slot there.
@@ -58,7 +62,16 @@ impl Sessions {
 
     /// Whether the session has had a connection of its own to this server, as far as this node knows.
     pub fn has_own(&self, session: &Session, server: &str) -> bool {
-        let slot = self.slots.get(&key(session, server));
+        self.is_located(key(session, server))
+    }
+
+    /// Whether the session with this key has ended, or has such a connection.
+    pub(super) fn has_left_listing(&self, session_key: u64, server: &str) -> bool {
+        self.is_located(session_key) || self.is_located(key_at(session_key, server))
+    }
+
+    fn is_located(&self, key: u64) -> bool {
+        let slot = self.slots.get(&key);
         slot.is_some_and(|slot| slot.state().located.is_some())
     }
 

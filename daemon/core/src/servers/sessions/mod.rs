@@ -10,9 +10,11 @@ mod find;
 mod forgotten;
 mod id;
 mod life;
+mod listers;
 mod listing;
 mod members;
 mod moved;
+mod news;
 mod open;
 mod renewal;
 mod requests;
@@ -20,13 +22,13 @@ mod retired;
 mod room;
 mod settings;
 mod slot;
+mod watched;
 mod witnessed;
 
 pub use claims::Claims;
 pub(crate) use detached::{CutStanding, Registration};
 pub use find::{ServerRoute, Whereabouts};
 pub use id::{Holder, Location, Session, SessionName, Ticket};
-pub(crate) use listing::Lister;
 pub use members::LastKey;
 pub use requests::{RequestIds, RequestInFlight};
 pub use retired::RunningProcess;
@@ -234,6 +236,7 @@ pub struct Sessions {
     pub detached: detached::DetachedCalls,
     following: forgotten::FollowingProcess,
     moved: moved::MovedSessions,
+    unsent_news: news::UnsentNews,
     witnessed: witnessed::WitnessedSessions,
     abandoned: listing::AbandonedSessions,
     claim_turns: Arc<claims::Turns>,
@@ -254,6 +257,7 @@ impl Sessions {
             detached: Default::default(),
             following: Default::default(),
             moved: Default::default(),
+            unsent_news: Default::default(),
             witnessed: Default::default(),
             abandoned: Default::default(),
             claim_turns: Arc::default(),
@@ -439,7 +443,7 @@ impl Sessions {
             {
                 // Whoever comes after this long is taken for a new client, which has nothing to lose.
                 state.replace_usage(Usage::Used, Usage::Presumed);
-                state.listers = listing::Listers::Unknown;
+                state.listers = listers::Listers::Unknown;
                 state.replace_usage(Usage::Restarted, Usage::Unused);
             }
             if state.holds_any() {

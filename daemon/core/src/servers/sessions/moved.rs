@@ -5,17 +5,10 @@
 //! A process has heard nothing from before its start, so it asks the ledger about older sessions.
 
 use super::{Access, ConnectionOwner, Sessions};
-use crate::{
-    base::{clock, tasks::spawn},
-    state::peers::Preface,
-};
+use crate::{base::clock, state::peers::Preface};
 use arc_swap::ArcSwap;
-use futures_util::future::join_all;
-use std::{collections::BTreeSet, time::Duration};
-use tokio::time::timeout;
+use std::collections::BTreeSet;
 
-/// How long the request that has renewed a session waits for the other nodes to hear of it.
-const TELL_WAIT: Duration = Duration::from_millis(250);
 /// Most renewed sessions that a node remembers without having served them.
 const UNSERVED_MAX: usize = 4_096;
 
@@ -60,19 +53,11 @@ impl MovedSessions {
 
 impl Sessions {
     pub(super) async fn announce_move(&self, key: u64) {
-        if !self.peers.are_possible() {
-            return;
-        }
-        let peers = self.peers.clone();
-        let telling = spawn(async move {
-            let preface = Preface {
-                moved_session: Some(key),
-                ..Preface::of_node()
-            };
-            let others = peers.others().await.into_iter();
-            join_all(others.map(|node| peers.try_connect(node, preface))).await;
-        });
-        let _ = timeout(TELL_WAIT, telling).await;
+        self.announce(Preface {
+            moved_session: Some(key),
+            ..Preface::of_node()
+        })
+        .await;
     }
 
     /// Acts on another node's announcement. Only the ledger says where the session is now.

@@ -110,7 +110,13 @@ impl<'a> Opener<'a> {
         if let Some(outcome) = self.adopt(Need::Suitable).await {
             return Ok(outcome);
         }
-        match self.connect().await {
+        let mut connected = self.connect().await;
+        let is_declined = matches!(&connected, Err(Unavailable::Server(error))
+            if matches!(error.kind, ErrorKind::Protocol | ErrorKind::Busy { .. }));
+        if is_declined && self.access.end_watch().await {
+            connected = self.connect().await;
+        }
+        match connected {
             // Some servers accept a single `initialize`, which the list has used up.
             Err(Unavailable::Server(error))
                 if error.kind == ErrorKind::Protocol && !self.access.holds_sessions() =>
@@ -255,15 +261,15 @@ impl<'a> Opener<'a> {
         } else {
             Usage::Unused
         };
-        let own = self.sessions.peers.own();
         let event = if slot.is_local || slot.is_shared && !client.has_state() {
             slot.state()
                 .set_unrecorded(Located::new(self.location(client), usage));
             Event::Opened
         } else if outcome == Outcome::Begun && usage == Usage::Unused && self.only_lists() {
-            // Without its id, nobody can take the session over once it has gone to a client.
-            slot.state()
-                .set_unrecorded(Located::new(Location::Node(own, None), usage));
+            if !self.record_node().await {
+                client.close(&self.context).await;
+                return Outcome::Overtaken;
+            }
             Event::OpenedToList
         } else if self.record(self.location(client), usage).await {
             Event::Opened
@@ -323,12 +329,24 @@ impl<'a> Opener<'a> {
         Outcome::Begun
     }
 
-    /// Whether the ledger can do without the new connection. It cannot while it leads the other
-    /// nodes to one that is gone.
     fn only_lists(&self) -> bool {
-        let own = self.sessions.peers.own();
-        let misleads = matches!(self.former, Some(Location::Node(node, _)) if node != own);
-        self.slot.is_shared && !misleads && !self.sessions.needs_record(self.access)
+        self.slot.is_shared && self.access.is_listing
+    }
+
+    /// Leads the lists of other nodes here, unless one of them was first. The record has no id, so
+    /// nobody can take over a session that has gone to a client, and it serves the next one too.
+    async fn record_node(&self) -> bool {
+        let peers = &self.sessions.peers;
+        let here = Location::Node(peers.own(), None);
+        let misleads = matches!(self.former, Some(Location::Node(node, _)) if node != peers.own());
+        if !peers.are_possible() && !misleads {
+            self.slot
+                .state()
+                .set_unrecorded(Located::new(here, Usage::Unused));
+            return true;
+        }
+        let is_recorded = self.slot.state().is_recorded_unused(&here);
+        is_recorded || self.record(here, Usage::Unused).await
     }
 
     fn is_member(&self) -> bool {

@@ -375,6 +375,15 @@ impl Sessions {
         if !access.is_command() {
             return;
         }
+        let is_left = |slot: &Slot, state: &SlotState, _: &HeldConnection| {
+            slot.server == access.server.name && slot.has_lost_listers(state)
+        };
+        for slot in self.closable(is_left) {
+            if let Some(closed) = close_if(&slot, is_left) {
+                self.occupancy.discount(&slot);
+                closed.make_room().await;
+            }
+        }
         let left = self.slots.iter().filter_map(|slot| {
             let mut state = (slot.server == access.server.name).then(|| slot.state())?;
             state.held.as_ref()?;

@@ -3,7 +3,8 @@
 use super::{
     id::{Located, Location, SessionName, Usage},
     life::{Event, Phase},
-    listing::{Listers, UnrecordedSession},
+    listers::Listers,
+    listing::UnrecordedSession,
     renewal::KnownSettings,
 };
 use crate::{
@@ -256,6 +257,13 @@ impl SlotState {
         self.located = Some(located);
     }
 
+    /// Whether this node and the ledger both have this location, as one that nobody has called.
+    pub(super) fn is_recorded_unused(&self, location: &Location) -> bool {
+        self.location() == Some(location)
+            && self.usage() == Usage::Unused
+            && self.recorded == self.located.as_ref().map(Located::encode)
+    }
+
     /// Sets a location that no other node needs.
     pub(super) fn set_unrecorded(&mut self, located: Located) {
         self.set(located);
@@ -415,7 +423,7 @@ impl Slot {
         let (slot, peers) = (self.clone(), peers.clone());
         spawn(async move {
             let _turn = slot.turn.lock().await;
-            let is_unrecorded = slot.state().phase == Phase::Listing;
+            let is_unrecorded = slot.state().phase == Phase::Listing && !peers.are_possible();
             if is_unrecorded || slot.read_end(&peers).await {
                 return;
             }

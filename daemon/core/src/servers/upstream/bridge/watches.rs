@@ -24,7 +24,7 @@ use std::{
 };
 use tokio::{
     sync::SetOnce,
-    time::{Instant, sleep, timeout_at},
+    time::{Instant, sleep, timeout, timeout_at},
 };
 
 const LOG: &str = "daemon::upstream::profile";
@@ -45,6 +45,8 @@ pub struct Watches {
     greeted: OnceLock<()>,
     /// Set before that if it has declared `listChanged`, to whichever caller.
     announces_changes: OnceLock<()>,
+    /// Set once the server has dropped an agent's session for that of a watch.
+    forbidden: OnceLock<()>,
     by_account: DashMap<Box<str>, Watch, RandomState>,
 }
 
@@ -52,6 +54,19 @@ struct Watch {
     session: Arc<WatchSession>,
     awaited_until: Instant,
     idle_checks: AtomicU8,
+}
+
+impl Watch {
+    /// Its bridge, if that has got a session at the server.
+    fn in_session(&self) -> Option<&Arc<Bridge>> {
+        let bridge = self.session.get()?.as_ref();
+        bridge.filter(|bridge| bridge.client.connection.session_id().is_some())
+    }
+
+    fn stop(&self) -> Option<Client> {
+        let bridge = self.in_session()?;
+        bridge.end().then(|| bridge.client.clone())
+    }
 }
 
 /// It is set to `None` if the server has declined.
@@ -95,6 +110,9 @@ impl Watches {
         if has_greeted && self.announces_changes.get().is_none() {
             return StreamState::Unsupported;
         }
+        if self.forbidden.get().is_some() {
+            return StreamState::Interrupted;
+        }
         let Some(watch) = self.by_account.get(account) else {
             return StreamState::Closed;
         };
@@ -105,6 +123,34 @@ impl Watches {
             Some(None) if !has_greeted => StreamState::Unsupported,
             Some(None) => StreamState::Interrupted,
         }
+    }
+
+    /// Stops the account's watch until its next check, and returns the session that is to be ended.
+    pub(crate) fn stop(&self, account: &str) -> Option<Client> {
+        self.by_account.get(account)?.stop()
+    }
+
+    pub(crate) fn stop_all(&self) -> Vec<Client> {
+        self.by_account
+            .iter()
+            .filter_map(|watch| watch.stop())
+            .collect()
+    }
+
+    /// Lets no request ask for a watch again.
+    pub(crate) fn forbid(&self) {
+        let _ = self.forbidden.set(());
+    }
+
+    /// Whether the account's watch has only just begun, and its server has already dropped it.
+    pub(crate) async fn is_displaced(&self, account: &str, context: &Context) -> bool {
+        let new = (self.by_account.get(account))
+            .filter(|watch| clock::tokio_instant() < watch.awaited_until + SESSION_WAIT)
+            .and_then(|watch| watch.in_session().cloned());
+        let Some(bridge) = new else {
+            return false;
+        };
+        timeout(SESSION_WAIT, bridge.client.is_broken(context)).await == Ok(true)
     }
 
     /// Ends the account's watch if it is idle or has no stream, and returns whether it goes on.
@@ -170,7 +216,9 @@ async fn run(
     let mut goes_on = true;
     loop {
         let is_useless = |bridge: &Bridge| bridge.stream_state() == StreamState::Unsupported;
-        if let Some(bridge) = bridge.take_if(|bridge| !goes_on || is_useless(bridge)) {
+        if let Some(bridge) = bridge.take_if(|bridge| !goes_on || is_useless(bridge))
+            && !bridge.has_ended()
+        {
             bridge.release();
             apart(|| bridge.client.close(&context)).await;
         }
