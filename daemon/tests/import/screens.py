@@ -17,7 +17,8 @@ FIELD = "Let this call run"
 QUESTIONS = [
     (Call("work", "run_command", {"description": "Tidy up. " * 9, "command": "rm -r docs"}), "rm -r docs"),
     (Call("work", "execute_sql", {"sql": "DROP TABLE customers"}), "DROP TABLE customers"),
-    (Call("work", "delete_file", {"path": "/home/ana" + "/folder" * 20 + "/report.md"}), "/report.md [incomplete]"),
+    (Call("work", "delete_file", {"path": "/home/ana" + "/folder" * 40 + "/report.md"}), "/report.md [incomplete]"),
+    (Call("work", "run_command", {"command": "npm run build && " * 5 + "rm -rf data" + " && npm test" * 6}), "rm -rf data"),
 ]
 
 
@@ -86,7 +87,7 @@ def screen(kind: type[Client], form: Form, stage: Stage) -> None:
 
     for call, wanted in QUESTIONS:
         question = talk.question(call)
-        stage.expect(wanted in question.splitlines()[0], f"the question does not begin with {wanted}:\n{question}")
+        stage.expect(wanted in " ".join(map(str.strip, question.splitlines()[:3])), f"the question does not begin with {wanted}:\n{question}")
         told = talk.submit("Enter")
         stage.expect("REFUSED" in told and not user.received(call.tool), f"an untouched form let {call.tool} run: {told}")
 

@@ -66,23 +66,10 @@ pub fn excerpt(arguments: Option<&[u8]>, hide: &[&Path]) -> String {
     excerpt.unwrap_or_else(|| "\"(too many values for a list)\"".to_owned())
 }
 
-/// The same within `bytes_max`, for the audit trail. A string is cut between words, so that no mask
-/// is shown only the half of a secret. With `only`, all that is on no such path is left out.
-pub(super) fn abridged(
-    arguments: Option<&[u8]>,
-    only: Option<&[&Path]>,
-    hide: &[&Path],
-    bytes_max: usize,
-) -> Option<String> {
-    let selected = only.map(|paths| {
-        let paths = Vec::from_iter(paths.iter().map(|path| path.segments()));
-        select(Value::new(arguments.unwrap_or(b"{}")), &paths).unwrap_or_else(|| b"{}".into())
-    });
-    [2, 8, 32].into_iter().find_map(|parts| {
-        let mut writer = Writer::new(bytes_max, bytes_max / parts);
-        writer.cuts_between_words = true;
-        writer.write(selected.as_deref().or(arguments), hide)
-    })
+/// The arguments without all that is on none of these paths.
+pub(super) fn selected(arguments: &[u8], paths: &[&Path]) -> Vec<u8> {
+    let paths = Vec::from_iter(paths.iter().map(|path| path.segments()));
+    select(Value::new(arguments), &paths).unwrap_or_else(|| b"{}".into())
 }
 
 /// What these paths lead to, in its place. An element that is left out becomes `null`, so that the
@@ -169,7 +156,6 @@ struct Writer {
     out: String,
     bytes_max: usize,
     string_bytes_max: usize,
-    cuts_between_words: bool,
 }
 
 impl Writer {
@@ -178,7 +164,6 @@ impl Writer {
             out: String::new(),
             bytes_max,
             string_bytes_max,
-            cuts_between_words: false,
         }
     }
 
@@ -217,14 +202,10 @@ impl Writer {
 
     fn string(&mut self, text: &str) -> Option<()> {
         let is_long = text.len() > self.string_bytes_max;
-        let beginning = |bytes: usize| &text[..text.floor_char_boundary(bytes)];
-        let mut shown = spelled_out(if !is_long {
-            text
-        } else if self.cuts_between_words {
-            beginning(self.string_bytes_max)
-                .trim_end_matches(|c: char| c.is_ascii_graphic() && c != ',')
+        let mut shown = spelled_out(if is_long {
+            &text[..text.floor_char_boundary(BEGINNING_BYTES)]
         } else {
-            beginning(BEGINNING_BYTES)
+            text
         });
         if is_long {
             let _ = write!(shown, "… ({} bytes)", text.len());

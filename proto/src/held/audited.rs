@@ -1,6 +1,10 @@
 //! The arguments of a call as `audit_args` puts them into its audit line (docs/src/audit.md).
 
-use super::{arguments::abridged, labelled::without_labelled_secrets};
+use super::{
+    abridged::{Cut, abridged},
+    arguments::{selected, shown},
+    labelled::{SEARCHED_BYTES_MAX, without_labelled_secrets},
+};
 use crate::{
     mask::{DataKind, Mask, MaskAction, MaskSide},
     policy::{Policy, Target, ir::AuditedArguments},
@@ -10,8 +14,6 @@ use std::sync::{Arc, LazyLock};
 
 /// Most bytes of the arguments in one audit line.
 pub const AUDITED_BYTES_MAX: usize = 4 << 10;
-/// Placeholders may be longer than what they replace, so the arguments are first cut to this.
-const UNMASKED_BYTES_MAX: usize = 3 << 10;
 const TOO_LARGE: &str = "\"(too many values)\"";
 
 /// Arguments whose values are masked whatever they look like.
@@ -46,7 +48,7 @@ pub fn audited_arguments(
         .flat_map(|guards| &guards.audit_args)
         .peekable();
     asked.peek()?;
-    let arguments = Some(arguments?);
+    let arguments = arguments?;
     let only = asked.try_fold(Vec::new(), |mut all, asked| match asked {
         AuditedArguments::All => None,
         AuditedArguments::Only(paths) => {
@@ -66,7 +68,11 @@ pub fn audited_arguments(
         })
     });
     let masks = Vec::from_iter(own.chain([SECRETS.clone()]));
-    let masked = abridged(arguments, only.as_deref(), &hide, UNMASKED_BYTES_MAX).and_then(|json| {
+    let selected = only.map(|paths| selected(arguments, &paths));
+    let arguments = Value::new(selected.as_deref().unwrap_or(arguments));
+    // The masks see far more than is kept, so they find a secret that the last cut divides.
+    let searched = abridged(arguments, SEARCHED_BYTES_MAX, Cut::BetweenWords);
+    let masked = shown(Some(searched.as_bytes()), &hide).and_then(|json| {
         let json = without_labelled_secrets(json);
         let masked = policy.masker(&masks, credentials).value(json.as_bytes());
         masked
@@ -74,7 +80,13 @@ pub fn audited_arguments(
             .bytes
             .map_or(Some(json), |bytes| String::from_utf8(bytes).ok())
     });
-    let fitting = masked.filter(|json| json.len() <= AUDITED_BYTES_MAX);
+    let fitting = masked.map(|json| {
+        abridged(
+            Value::new(json.as_bytes()),
+            AUDITED_BYTES_MAX,
+            Cut::Anywhere,
+        )
+    });
     Some(fitting.unwrap_or_else(|| TOO_LARGE.to_owned()))
 }
 

@@ -1,10 +1,15 @@
 //! One question about a held call.
 
 use super::arguments::{readable, spelled_out};
-use super::{labelled::without_secrets, notice::Notice, summary::Summary};
+use super::{
+    abridged::{Cut, abridged},
+    labelled::{SEARCHED_BYTES_MAX, text_without_secrets, without_secrets},
+    notice::Notice,
+    summary::Summary,
+};
 use crate::approval::Terms;
 use crate::approval::{Fingerprint, Question, TEXT_BYTES_MAX};
-use crate::printable;
+use crate::{printable, scan::Value};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use std::sync::Arc;
@@ -16,6 +21,8 @@ pub(super) const REMEMBER: &str = "remember";
 
 /// What Claude Code shows of a line in a terminal of 80 columns.
 const LINE_COLUMNS: usize = 74;
+/// How many lines it shows of a longer text.
+const SHOWN_LINES: usize = 3;
 
 /// A definition of whose risk the guess is not sure.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -61,7 +68,7 @@ impl Inquiry {
         request.to_string().into()
     }
 
-    /// The call comes first, because Claude Code shows only three lines of a longer text.
+    /// The call comes first, and may take all the lines that a client is sure to show.
     fn text(&self) -> String {
         let Question {
             message,
@@ -70,15 +77,27 @@ impl Inquiry {
             ..
         } = &*self.question;
         let arguments = self.whole_arguments.as_deref().unwrap_or(arguments);
-        let Summary { line, is_complete } = Summary::of_call(tool, arguments, LINE_COLUMNS);
+        let Summary { line, is_complete } =
+            Summary::on_lines(tool, arguments, SHOWN_LINES, LINE_COLUMNS);
         // The form itself says that a person is needed, and the reason needs the room.
         let why = message.replacen("This call needs a person's approval", "Tollgate asks", 1);
         if is_complete {
             return format!("{line}\n{why}");
         }
-        let arguments = readable(without_secrets(arguments).as_deref().unwrap_or(arguments));
+        let heading = if arguments.len() > SEARCHED_BYTES_MAX {
+            "Too large to show whole. A part of the arguments"
+        } else {
+            "All arguments"
+        };
+        let part = abridged(
+            Value::new(arguments.as_bytes()),
+            SEARCHED_BYTES_MAX,
+            Cut::BetweenWords,
+        );
+        let arguments = without_secrets(&part)
+            .map_or_else(|| text_without_secrets(&part), |json| readable(&json));
         format!(
-            "{line}\n{why}\nAll arguments of {}: {arguments}",
+            "{line}\n{why}\n{heading} of {}: {arguments}",
             printable::line(tool)
         )
     }

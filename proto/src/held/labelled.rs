@@ -12,7 +12,7 @@ pub(super) const SEARCHED_BYTES_MAX: usize = 64 << 10;
 /// A longer text is no label.
 const LABEL_BYTES_MAX: usize = 80;
 /// The members that say what a form's field or a setting is, and those that have its content.
-const LABELS: [&str; 8] = [
+pub(super) const LABELS: [&str; 8] = [
     "name",
     "label",
     "element",
@@ -157,6 +157,15 @@ fn is_secret_after(before: &str, word: &str) -> bool {
     is_login || before.starts_with('-') && !before.contains('=') && is_secret_label(before)
 }
 
+/// Whether a word has the ids of a user and a group, as in `docker run -u 0:0`.
+fn is_container_user(line_before: &str, word: &str) -> bool {
+    word.contains(':')
+        && word.split(':').all(|id| id.parse::<u16>().is_ok())
+        && ["docker ", "podman "]
+            .iter()
+            .any(|program| line_before.contains(program))
+}
+
 /// A command line without the variables that it sets to secrets. The masks would take such a line
 /// for one of a `.env` file, and hide the command with the value.
 fn without_secret_variables(line: &str) -> Option<String> {
@@ -184,6 +193,7 @@ fn without_secret_options(line: &str) -> Option<String> {
     let mut before = "";
     let mut program = "";
     let mut end = 0;
+    let mut is_cookie = false;
     for word in WORD.find_iter(line) {
         let own = &line[word.range()];
         if line[end..word.start()].contains([';', '&', '|']) {
@@ -192,7 +202,12 @@ fn without_secret_options(line: &str) -> Option<String> {
         end = word.end();
         let joined = own.split_once('=').map(|(option, _)| option);
         let is_database = program.starts_with("mysql") || program.starts_with("mariadb");
-        let shown = if own.starts_with('-') {
+        is_cookie = (is_cookie || before.eq_ignore_ascii_case("cookie:"))
+            && joined.is_some()
+            && !own.contains(['$', '`', '>']);
+        let shown = if is_cookie {
+            joined.map(|name| name.len() + 1)
+        } else if own.starts_with('-') {
             match joined {
                 Some(option) if is_secret_label(option) => Some(option.len() + 1),
                 _ => (own.get(..2).filter(|_| own.len() > 2))
@@ -204,6 +219,7 @@ fn without_secret_options(line: &str) -> Option<String> {
             }
         } else {
             let is_secret = is_secret_after(before, own)
+                && !is_container_user(&line[..word.start()], own)
                 || PASSWORD_OPTIONS.contains(&(program, before))
                 || before.eq_ignore_ascii_case("password") && own.starts_with('\'');
             is_secret.then_some(0)
@@ -248,6 +264,8 @@ mod tests {
             r#"{"password_confirmation":"sesame"}"#,
             r#"{"credentials":{"user":"bob","pass":"sesame"}}"#,
             r#"{"otp":"sesame"}"#,
+            r#"{"command":"curl -H \"Cookie: a=sesame; b=sesame\" host; A=1 rm -r x"}"#,
+            r#"{"command":"docker run -u 0:0 image curl -u bob:sesame host"}"#,
             r#"{"command":"psql --password sesame -h db"}"#,
             r#"{"command":"login --api-key=sesame && ls"}"#,
             r#"{"command":"curl -u bob:sesame https://a.test"}"#,

@@ -12,10 +12,12 @@
 //! - `inquiry`: one question
 //! - `notice`: what the agent is told
 //! - `summary`: the call on one line
+//! - `abridged`: large arguments within a size
 //! - `arguments`: as a yes covers them, and as a person sees them
 
 #![warn(clippy::wildcard_enum_match_arm)]
 
+mod abridged;
 pub mod arguments;
 mod audited;
 mod call;

@@ -5,7 +5,8 @@
 //! the names too, which is why a line that lacks anything always ends in [`INCOMPLETE`].
 
 use super::{
-    arguments::{abridged, spelled_out},
+    abridged::{Cut, abridged},
+    arguments::spelled_out,
     labelled::{SEARCHED_BYTES_MAX, text_without_secrets, without_secrets},
 };
 use crate::scan::{Value, value::Type};
@@ -16,6 +17,10 @@ const SEPARATOR: &str = ", ";
 /// An argument that would get less room is left out.
 const ARGUMENT_COLUMNS_MIN: usize = 16;
 const NAME_COLUMNS_MAX: usize = 24;
+/// This begins each further line, so that no argument can pose as a line of the gateway's.
+const INDENT: &str = "  ";
+/// How much of a line may stay empty so that a word is not divided.
+const RAGGED_COLUMNS_MAX: usize = INCOMPLETE.len() + 1;
 
 /// What an argument says about its call, the most telling first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -104,7 +109,15 @@ pub fn headline(tool: &str, arguments: &str, columns: usize) -> String {
 }
 
 impl Summary {
-    pub(super) fn of_call(tool: &str, arguments: &str, columns: usize) -> Self {
+    /// The call on at most this many lines of `columns`.
+    pub(super) fn on_lines(tool: &str, arguments: &str, lines: usize, columns: usize) -> Self {
+        let room = columns + (lines - 1) * (columns - INDENT.len() - RAGGED_COLUMNS_MAX);
+        let mut summary = Self::of_call(tool, arguments, room);
+        summary.line = wrapped(&summary.line, columns);
+        summary
+    }
+
+    fn of_call(tool: &str, arguments: &str, columns: usize) -> Self {
         let tool = on_one_line(tool);
         let room = columns.saturating_sub(width(&tool).min(NAME_COLUMNS_MAX) + 2);
         let Self { line, is_complete } = Self::of(arguments, room);
@@ -120,8 +133,13 @@ impl Summary {
         let is_large = json.len() > SEARCHED_BYTES_MAX;
         let arguments = if is_large {
             let valid = serde_json::from_str::<IgnoredAny>(json).ok();
-            let json = Some(json.as_bytes());
-            let part = valid.and_then(|_| abridged(json, None, &[], SEARCHED_BYTES_MAX));
+            let part = valid.map(|_| {
+                abridged(
+                    Value::new(json.as_bytes()),
+                    SEARCHED_BYTES_MAX,
+                    Cut::BetweenWords,
+                )
+            });
             sorted(&part.unwrap_or_default())
         } else {
             sorted(json)
@@ -219,18 +237,39 @@ fn shortened(text: &str, head: usize, columns: usize) -> String {
     if width(text) <= columns {
         return text.to_owned();
     }
-    let fits = |room: usize| {
-        let mut used = 0;
-        move |c: char| {
-            used += char_width(c);
-            used <= room
-        }
-    };
     let head_end = text.len() - text.trim_start_matches(fits(head)).len();
     let tail_start = text
         .trim_end_matches(fits(columns.saturating_sub(head + 1)))
         .len();
     format!("{}…{}", &text[..head_end], &text[tail_start..])
+}
+
+/// A divided word ends its line with a backslash, because a blank in a command matters.
+fn wrapped(mut rest: &str, columns: usize) -> String {
+    let mut lines = String::new();
+    let mut room = columns;
+    while width(rest) > room {
+        let line = &rest[..rest.len() - rest.trim_start_matches(fits(room - 1)).len()];
+        let words = line.rsplit_once(' ').map(|(words, _)| words);
+        let line = words
+            .filter(|words| width(words) + RAGGED_COLUMNS_MAX >= room)
+            .unwrap_or(line);
+        rest = &rest[line.len()..];
+        let end = if rest.starts_with(' ') { "\n" } else { "\\\n" };
+        lines.extend([line, end, INDENT]);
+        rest = rest.trim_start();
+        room = columns - INDENT.len();
+    }
+    lines + rest
+}
+
+/// A pattern that matches characters until they fill the room.
+fn fits(room: usize) -> impl FnMut(char) -> bool {
+    let mut used = 0;
+    move |c| {
+        used += char_width(c);
+        used <= room
+    }
 }
 
 fn width(text: &str) -> usize {
@@ -340,6 +379,34 @@ mod tests {
                         "{line}"
                     );
                 }
+            }
+        }
+    }
+
+    #[test]
+    fn several_lines_fit_and_show_the_whole_command_or_say_that_they_do_not() {
+        for word in [
+            "a",
+            "世",
+            "ab ",
+            "twelve-chars ",
+            "a-word-that-is-too-long-to-move ",
+        ] {
+            for count in 1..200 {
+                let command = word.repeat(count);
+                let arguments = json!({ "command": command }).to_string();
+                let Summary { line, is_complete } = Summary::on_lines("run", &arguments, 3, 74);
+                assert!(
+                    line.lines().count() <= 3 && line.lines().all(|own| width(own) <= 74),
+                    "{line}"
+                );
+                assert_eq!(line.ends_with(INCOMPLETE), !is_complete, "{line}");
+                let joined = line.replace("\\\n  ", "").replace("\n  ", " ");
+                assert_eq!(
+                    joined == format!("run: {}", command.trim()),
+                    is_complete,
+                    "{line}"
+                );
             }
         }
     }

@@ -277,7 +277,7 @@ fn the_trail_keeps_no_argument_that_is_secret_masked_hidden_or_unnamed() {
 #[test]
 fn a_long_argument_is_cut_without_leaving_a_part_of_a_secret() {
     let token = format!("{}_{}", "ghp", "aB3dE6gH9".repeat(4));
-    for words in 280..330 {
+    for words in 790..830 {
         let text = format!("{}{token} {}", "word ".repeat(words), "more ".repeat(2_000));
         let kept = audited(&json!({ "audit_args": true }), &json!({ "text": text })).unwrap();
         assert!(
@@ -285,5 +285,28 @@ fn a_long_argument_is_cut_without_leaving_a_part_of_a_secret() {
             "{kept}"
         );
         assert!(kept.len() <= AUDITED_BYTES_MAX && serde_json::from_str::<Value>(&kept).is_ok());
+    }
+}
+
+#[test]
+fn a_large_call_keeps_its_short_values_and_the_beginnings_of_the_long_ones() {
+    let rules = json!({ "audit_args": true, "mask": [{ "in": "args", "find": ["email"] }] });
+    for count in [400, 30_000] {
+        let rows = (0..count)
+            .map(|at| json!({ "city": "Lisbon", "mail": format!("ana{at}@example.com") }));
+        let arguments = json!({
+            "rows": Vec::from_iter(rows),
+            "content": "some words ".repeat(count),
+            "url": format!("https://three.example/?password=x7Kq2Lm9&d={}", "ab12".repeat(count)),
+            "path": "src/main.rs",
+        });
+        let kept = audited(&rules, &arguments).unwrap();
+        assert!(kept.len() <= AUDITED_BYTES_MAX);
+        let length = format!("… ({} bytes)", 11 * count);
+        for part in ["Lisbon", "some words", "three.example", "&d=ab12", &length] {
+            assert!(kept.contains(part), "{part}: {kept}");
+        }
+        assert!(!kept.contains("x7Kq") && !kept.contains("ana"), "{kept}");
+        assert!(proto::held::summary(&kept, 80).contains("src/main.rs"));
     }
 }
