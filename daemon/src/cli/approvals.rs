@@ -8,6 +8,7 @@ use super::{
     status::print,
     table::{plain, table},
 };
+use crate::sys::programs::shell_word;
 use proto::{
     admin::approvals::{Approval, Approvals},
     held::headline,
@@ -27,6 +28,7 @@ Examples:
 
 /// What a terminal of 80 columns leaves behind the name of a detail.
 const DETAIL_COLUMNS: usize = 69;
+const LISTED_CALL_COLUMNS: usize = 190;
 const WATCH_PAUSE: Duration = Duration::from_millis(500);
 
 /// Arguments of `tollgate approvals`.
@@ -150,9 +152,19 @@ fn list(all: &Approvals, closed: bool) -> String {
             format!("{}/{}", approval.server, approval.tool),
             approval.until.clone(),
             approval.message.clone(),
+            // The reason may end in a command. Whoever copies too much must not run the call.
+            shell_word(&headline(
+                &approval.tool,
+                approval.arguments.as_deref().unwrap_or_default(),
+                LISTED_CALL_COLUMNS,
+            )),
         ]
     });
-    let text = table(&["ID", "STATE", "WHO", "TOOL", "UNTIL", "WHY"], &[], rows);
+    let text = table(
+        &["ID", "STATE", "WHO", "TOOL", "UNTIL", "WHY", "CALL"],
+        &[],
+        rows,
+    );
     text + "\n`tollgate approvals show ID` has the arguments\n"
 }
 

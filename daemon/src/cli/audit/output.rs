@@ -237,6 +237,7 @@ impl Output {
         // The effects have the reason of a posture.
         let reason = entry.reason.filter(|_| entry.decision.is_none());
         let arguments = named("arguments").map(|json| format!("with {json:.200}"));
+        let refusal = (named("consent") == Some("refused")).then(|| "a person said no:".to_owned());
         let took = entry.latency_us.map(|us| match us {
             ..10_000 => format!("{:.1} ms", us as f64 / 1e3),
             10_000..10_000_000 => format!("{} ms", us / 1_000),
@@ -256,6 +257,7 @@ impl Output {
                 .unwrap_or(entry.event),
             took.unwrap_or_default(),
             words(&[
+                refusal,
                 entry.code,
                 entry.rule,
                 reason,

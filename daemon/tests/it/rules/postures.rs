@@ -419,10 +419,35 @@ fn a_question_that_its_client_declines_at_once_becomes_an_approval() {
         assert_stopped(&wrap.receive(), "approval", told);
     }
     assert_recorded_consent(&home, "refused");
+    let trail = home.output(&["audit", "--wrap"]);
+    assert_eq!(trail.matches("a person said no").count(), 2, "{trail}");
+    let list = home.output(&["approvals", "list"]);
     assert!(
-        home.output(&["approvals", "list"])
-            .contains("delete_customer")
+        list.contains("  'delete_customer: customer_id: c1'\n"),
+        "{list}"
     );
+}
+
+#[test]
+fn a_question_shows_the_middle_of_a_long_command_and_no_secret_of_a_large_call() {
+    let home = asking_home();
+    let mut wrap = home.wrap(&demo());
+    let hello = json!({ "protocolVersion": "2025-11-25", "capabilities": { "elicitation": {} }, "clientInfo": { "name": "t", "version": "1" } });
+    wrap.request("initialize", &hello);
+    let command = "cd /home/ana/code/shop/packages/api && npm run build && rm -rf ~/data && npm test -- --coverage";
+    for text in [String::new(), "a line of text\n".repeat(5_000)] {
+        let arguments = json!({ "command": command, "content": text, "password": "sesame" });
+        let question = wrap.call("delete_customer", &arguments);
+        let message = question["params"]["message"].as_str().unwrap();
+        let shown = Vec::from_iter(message.lines().take(3).map(str::trim)).join(" ");
+        assert!(shown.contains(command), "{shown}");
+        assert_eq!(shown.ends_with("[incomplete]"), !text.is_empty(), "{shown}");
+        assert_eq!(
+            message.contains("Too large to show whole"),
+            !text.is_empty()
+        );
+        assert!(message.contains("it deletes") && !message.contains("sesame"));
+    }
 }
 
 #[test]
@@ -431,7 +456,7 @@ fn wrap_shows_a_notice_on_the_desktop_where_it_cannot() {
     for name in ["notify-send", "osascript"] {
         std::fs::write(
             home.path(name),
-            "#!/bin/sh\necho \"$DBUS_SESSION_BUS_ADDRESS\" $@ > notice\n",
+            "#!/bin/sh\necho \"$DBUS_SESSION_BUS_ADDRESS\" $@ >> notice\n",
         )
         .unwrap();
         std::fs::set_permissions(home.path(name), std::fs::Permissions::from_mode(0o755)).unwrap();
@@ -471,4 +496,15 @@ fn wrap_shows_a_notice_on_the_desktop_where_it_cannot() {
         notice.contains("delete_customer") && home.output(&["approvals", "list"]).contains(id),
         "{notice}"
     );
+    for customer in ["a>b", "a>b", "another"] {
+        wrap.call(
+            "delete_customer",
+            &json!({ "customer_id": customer, "password": "sesame" }),
+        );
+    }
+    eventually("the next approval has its notice", || {
+        notice = std::fs::read_to_string(home.path("notice")).unwrap();
+        notice.contains("another")
+    });
+    assert_eq!(notice.matches(call).count(), 1, "{notice}");
 }

@@ -161,7 +161,9 @@ fn recorded_actions(home: &Home) -> Vec<String> {
 
 fn advised(approvals: &str) -> &str {
     let at = approvals.rfind("server settle").expect(approvals);
-    approvals[at..].lines().next().unwrap().trim()
+    let line = approvals[at..].lines().next().unwrap();
+    // Two blanks end a column.
+    line.split("  ").next().unwrap().trim()
 }
 
 #[test]

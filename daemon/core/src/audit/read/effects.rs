@@ -26,8 +26,9 @@ pub const RULE_FIELDS: [&str; 14] = [
 pub fn rule_fields(line: &str) -> Map<String, Value> {
     static NAMES: LazyLock<[Finder<'static>; RULE_FIELDS.len()]> =
         LazyLock::new(|| RULE_FIELDS.map(|name| Finder::new(&format!("\"{name}\"")).into_owned()));
-    static REASON: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new("\"reason\""));
-    let mut names = NAMES.iter().chain([&*REASON]);
+    static OTHERS: LazyLock<[Finder<'static>; 2]> =
+        LazyLock::new(|| ["\"reason\"", "\"consent\""].map(Finder::new));
+    let mut names = NAMES.iter().chain(&*OTHERS);
     if names.any(|name| name.find(line.as_bytes()).is_some()) {
         serde_json::from_str(line).unwrap_or_default()
     } else {

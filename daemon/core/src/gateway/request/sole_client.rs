@@ -15,6 +15,7 @@ use crate::{
         sys::{desktop, programs},
         tasks::spawn,
     },
+    lock,
     servers::{
         sessions::Access,
         upstream::{Connection, duplex::CANCEL_GRACE},
@@ -24,7 +25,7 @@ use crate::{
 use proto::{
     admin::pins::Settlement,
     admit::Subject,
-    approval::Approval,
+    approval::{Approval, ApprovalId},
     audit::{Operation, Record},
     held::{DoubtedTool, Notice, headline},
     id::ServerName,
@@ -34,14 +35,19 @@ use proto::{
 };
 use std::{
     cell::{Cell, RefCell},
+    collections::VecDeque,
     path::PathBuf,
     rc::Rc,
     sync::{
-        Arc,
+        Arc, Mutex,
         atomic::{AtomicBool, Ordering::Relaxed},
     },
 };
 use tokio::sync::{SetOnce, watch};
+
+/// A desktop wraps the text of a notice by itself.
+const NOTICE_COLUMNS: usize = 190;
+const NOTIFIED_MAX: usize = 256;
 
 pub struct SoleClient {
     /// The connection to the server if that is a command. It takes every message of both eras.
@@ -59,6 +65,8 @@ pub struct SoleClient {
     /// The name of this process, which counts as one session in limits and records.
     pub session: String,
     pub has_ended: AtomicBool,
+    /// The approvals that the desktop has been told of, the latest first.
+    pub notified: Mutex<VecDeque<ApprovalId>>,
 }
 
 impl Default for SoleClient {
@@ -73,6 +81,7 @@ impl Default for SoleClient {
             sign_in: SharedSignIn::default(),
             session: format!("{:016x}", u64::from_le_bytes(clock::random())),
             has_ended: AtomicBool::new(false),
+            notified: Mutex::default(),
         }
     }
 }
@@ -139,11 +148,20 @@ impl SoleClient {
             approval.id,
             programs::quoted(&directory)
         ));
+        let mut notified = lock(&self.notified);
         // Whoever has chosen a posture does not expect to watch a log for its questions.
-        if [POSTURE_RULE, BASELINE_RULE].contains(&&*approval.question.rule) {
+        if [POSTURE_RULE, BASELINE_RULE].contains(&&*approval.question.rule)
+            && !notified.contains(&approval.id)
+        {
+            notified.push_front(approval.id);
+            notified.truncate(NOTIFIED_MAX);
             desktop::show_notice(&format!(
                 "{}\nThis call waits for your approval. In a terminal, run: tollgate approvals approve {}",
-                headline(&approval.question.tool, &approval.question.arguments, 80),
+                headline(
+                    &approval.question.tool,
+                    &approval.question.arguments,
+                    NOTICE_COLUMNS
+                ),
                 approval.id
             ));
         }
