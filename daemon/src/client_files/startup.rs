@@ -11,11 +11,12 @@ mod launch;
 mod lists;
 mod others;
 mod reader;
+mod settings;
 
 pub(crate) use launch::{DeclaredServer, EntryKey, OffReason, Provider};
 pub(crate) use reader::UnreadableFile;
 
-use super::{clients::App, document::Document, origin};
+use super::{clients::App, document::Document, origin, places};
 use launch::Launch;
 use reader::Reader;
 use serde_json::Value;
@@ -24,6 +25,28 @@ use std::{
     env,
     path::{Path, PathBuf},
 };
+
+/// Parts of the paths of the settings and plugins that decide what a client starts.
+pub(crate) fn parts_of_setting_paths() -> impl Iterator<Item = &'static str> {
+    // A bare `plugin.json` may belong to any program.
+    let manifests = reader::MANIFESTS
+        .into_iter()
+        .filter(|path| path.contains('/'));
+    settings::ALL.into_iter().chain(manifests)
+}
+
+/// Where the user's settings are or would be, and the administrator's folders that exist.
+pub(crate) fn setting_paths() -> impl Iterator<Item = PathBuf> {
+    let system = [
+        claude_code::SYSTEM,
+        codex::SYSTEM,
+        gemini::SYSTEM,
+        others::COPILOT_SYSTEM,
+    ];
+    let system = system.into_iter().flatten().map(PathBuf::from);
+    let own = settings::ALL.into_iter().flat_map(places::in_home);
+    own.chain(system.filter(|folder| folder.is_dir()))
+}
 
 pub(crate) struct Startup {
     /// The launches in the home and in the folders that were asked for.

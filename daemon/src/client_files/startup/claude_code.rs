@@ -4,6 +4,7 @@ use super::{
     launch::{EntryKey, Launch, OffReason, Provider},
     lists::{ServerLists, Variables},
     reader::{Reader, has, items},
+    settings::{CLAUDE_LOCAL_SETTINGS, CLAUDE_MARKETPLACE, CLAUDE_PLUGINS, CLAUDE_SETTINGS},
 };
 use crate::client_files::{
     clients::App,
@@ -15,7 +16,7 @@ use serde_json::Value;
 use std::{path::Path, rc::Rc};
 
 const APP: App = App::ClaudeCode;
-const SYSTEM: &[&str] = &[
+pub(super) const SYSTEM: &[&str] = &[
     "/etc/claude-code",
     "/Library/Application Support/ClaudeCode",
     r"C:\Program Files\ClaudeCode",
@@ -28,10 +29,10 @@ pub(super) fn read(launch: &mut Launch, reader: &mut Reader) {
     managed_files.extend(places::of_system(SYSTEM, "managed-settings.d/*.json"));
     managed_files.reverse();
     let mut own_files = vec![
-        joined(&folder, ".claude/settings.local.json"),
-        joined(&folder, ".claude/settings.json"),
+        joined(&folder, CLAUDE_LOCAL_SETTINGS),
+        joined(&folder, CLAUDE_SETTINGS),
     ];
-    own_files.extend(places::in_home(".claude/settings.json"));
+    own_files.extend(places::in_home(CLAUDE_SETTINGS));
     let managed = reader.lists(launch, managed_files.clone());
     let settings = [managed.clone(), reader.lists(launch, own_files)].concat();
     let variables = Variables::of(&settings);
@@ -106,11 +107,11 @@ pub(super) fn read(launch: &mut Launch, reader: &mut Reader) {
 fn add_plugins(launch: &mut Launch, reader: &mut Reader, settings: &[Rc<Value>]) {
     let installed = reader.first(
         APP,
-        places::in_home(".claude/plugins/installed_plugins.json"),
+        places::in_home(&format!("{CLAUDE_PLUGINS}/installed_plugins.json")),
     );
     let markets = reader.first(
         APP,
-        places::in_home(".claude/plugins/known_marketplaces.json"),
+        places::in_home(&format!("{CLAUDE_PLUGINS}/known_marketplaces.json")),
     );
     for (id, copies) in members(&installed["plugins"]) {
         let switch = settings
@@ -134,7 +135,7 @@ fn add_plugins(launch: &mut Launch, reader: &mut Reader, settings: &[Rc<Value>])
         reader.plugin(launch, name, root);
         // A marketplace can declare servers for its plugins.
         if let Some(folder) = markets[market]["installLocation"].as_str() {
-            let path = joined(folder.as_ref(), ".claude-plugin/marketplace.json");
+            let path = joined(folder.as_ref(), CLAUDE_MARKETPLACE);
             let catalog = reader.first(APP, vec![path.clone()]);
             for listed in items(&catalog["plugins"]).filter(|listed| listed["name"] == name) {
                 reader.plugin_servers(launch, name, root, &path, &listed["mcpServers"]);

@@ -4,11 +4,12 @@ use super::{
     launch::{Launch, OffReason, Provider},
     lists::ServerLists,
     reader::{Reader, name_above},
+    settings::CODEX_PLUGINS,
 };
 use crate::client_files::places;
 use serde_json::Value;
 
-const SYSTEM: &[&str] = &["/etc/codex", r"C:\ProgramData\OpenAI\Codex"];
+pub(super) const SYSTEM: &[&str] = &["/etc/codex", r"C:\ProgramData\OpenAI\Codex"];
 
 pub(super) fn read(launch: &mut Launch, reader: &mut Reader) {
     for file in reader.lists(launch, places::of_system(SYSTEM, "requirements.toml")) {
@@ -41,7 +42,7 @@ pub(super) fn read(launch: &mut Launch, reader: &mut Reader) {
     launch.turn_off(OffReason::SwitchedOff, |server| {
         is_off(&["mcp_servers", &server.name])
     });
-    for root in places::in_home(".codex/plugins/cache/*/*/*") {
+    for root in places::in_home(&format!("{CODEX_PLUGINS}/cache/*/*/*")) {
         let id = format!("{}@{}", name_above(&root, 1), name_above(&root, 2));
         if !is_off(&["plugins", &id]) {
             reader.plugin(launch, &id, &root);

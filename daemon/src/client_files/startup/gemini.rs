@@ -4,6 +4,7 @@
 use super::{
     launch::{Launch, OffReason, Provider},
     reader::{Reader, has, items},
+    settings::{GEMINI_EXTENSIONS, GEMINI_SWITCHES},
 };
 use crate::{
     client_files::{app, places},
@@ -13,7 +14,7 @@ use proto::policy::Glob;
 use serde_json::Value;
 use std::{path::PathBuf, rc::Rc};
 
-const SYSTEM: &[&str] = &[
+pub(super) const SYSTEM: &[&str] = &[
     "/etc/gemini-cli",
     "/Library/Application Support/GeminiCli",
     r"C:\ProgramData\gemini-cli",
@@ -66,10 +67,7 @@ pub(super) fn read(launch: &mut Launch, reader: &mut Reader) {
     {
         launch.turn_off(OffReason::NotAllowed, |server| !is_in_all(&server.name));
     }
-    let switches = reader.first(
-        launch.app,
-        places::in_home(".gemini/mcp-server-enablement.json"),
-    );
+    let switches = reader.first(launch.app, places::in_home(GEMINI_SWITCHES));
     launch.turn_off(OffReason::SwitchedOff, |server| {
         switches[server.name.trim().to_lowercase()]["enabled"] == false
             || settings
@@ -87,7 +85,7 @@ pub(super) fn read(launch: &mut Launch, reader: &mut Reader) {
 fn add_extensions(launch: &mut Launch, reader: &mut Reader) {
     let switches = reader.first(
         launch.app,
-        places::in_home(".gemini/extensions/extension-enablement.json"),
+        places::in_home(&format!("{GEMINI_EXTENSIONS}/extension-enablement.json")),
     );
     let here = format!(
         "/{}/",
@@ -97,7 +95,7 @@ fn add_extensions(launch: &mut Launch, reader: &mut Reader) {
             .replace('\\', "/")
             .trim_matches('/')
     );
-    for folder in places::in_home(".gemini/extensions/*") {
+    for folder in places::in_home(&format!("{GEMINI_EXTENSIONS}/*")) {
         let installed = reader.first(
             launch.app,
             vec![folder.join(".gemini-extension-install.json")],

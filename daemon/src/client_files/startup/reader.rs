@@ -18,7 +18,7 @@ use std::{
 
 /// Where the clients look for a plugin's manifest. Most accept those of the others.
 #[rustfmt::skip]
-const MANIFESTS: [&str; 4] = [".claude-plugin/plugin.json", ".codex-plugin/plugin.json", ".cursor-plugin/plugin.json", "plugin.json"];
+pub(super) const MANIFESTS: [&str; 4] = [".claude-plugin/plugin.json", ".codex-plugin/plugin.json", ".cursor-plugin/plugin.json", "plugin.json"];
 
 pub(crate) struct UnreadableFile {
     pub app: App,
@@ -116,7 +116,7 @@ impl Reader {
         }
     }
 
-    /// `declared` stands in `file`. It has servers, the path of a file with servers, or a list of both.
+    /// `declared` stands in `file`. It has servers, the path of their file, or a list of both.
     pub(super) fn plugin_servers(
         &mut self,
         launch: &mut Launch,

@@ -192,6 +192,18 @@ fn a_call_that_names_the_rules_or_a_clients_file_waits() {
         assert_eq!(code(&response), Some("approval"), "{response}");
     }
     assert_eq!(code(&echo(&mut wrap, &laptop.path("home/shop/a.rs"))), None);
+    for path in [
+        ".claude/settings.json",
+        ".claude/settings.local.json",
+        "~/.claude/plugins/installed_plugins.json",
+        "~/.codex/work.config.toml",
+        "~/.gemini/extensions/extension-enablement.json",
+    ] {
+        assert_eq!(code(&echo(&mut wrap, path)), Some("approval"), "{path}");
+    }
+    for path in [".claude/worktrees/fix/a.rs", "src/plugin.json"] {
+        assert_eq!(code(&echo(&mut wrap, path)), None, "{path}");
+    }
 }
 
 #[test]
