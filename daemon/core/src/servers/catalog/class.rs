@@ -59,7 +59,8 @@ pub enum ToolClass {
 }
 
 impl ToolDefinition {
-    /// Whether it is guessed to run a text of its caller's choice, such as a command or a statement.
+    /// Whether it is guessed to run a text of its caller's choice, such as a command or a
+    /// statement.
     pub fn runs_any_code(&self) -> bool {
         Signs::of(self).is_none_or(|signs| {
             let mut classes = signs.arguments.iter().map(|own| own.class_of_text);

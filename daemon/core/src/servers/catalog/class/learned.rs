@@ -9,7 +9,13 @@ use proto::policy::{Choice, Posture, Rating};
 impl Signs<'_> {
     /// Sets `learned` for what `split` has returned, and returns the table's doubt if it has one.
     pub(super) fn consult(&mut self, table: WeightTable, choices: &[Choice]) -> Option<Rating> {
-        let estimate = table.estimate(&self.features(choices));
+        let mut features = self.features(choices);
+        // The table has learned from remote services that a tool which admits to writing is often
+        // dangerous. An edit of local files is judged by its words, like a tool without hints.
+        if self.declares_local_edit() {
+            features.remove("readOnlyHint=false");
+        }
+        let estimate = table.estimate(&features);
         // An unknown word may be the verb, however harmless the rest is: `nuke_data`.
         let is_understood = self
             .first_verb
@@ -37,5 +43,12 @@ impl Signs<'_> {
         } else {
             (is_unknown && !estimate.reads()).then(|| not_sure(None))
         }
+    }
+
+    /// Hosted services set these two hints as well, so the tool must also take a path.
+    fn declares_local_edit(&self) -> bool {
+        self.hints["destructiveHint"] == false
+            && self.hints["openWorldHint"] == false
+            && self.arguments.iter().any(|own| own.name.has("path"))
     }
 }

@@ -224,6 +224,26 @@ fn a_destructive_hint_is_a_doubt_unless_a_known_harm_explains_it() {
 }
 
 #[test]
+fn admitting_to_a_local_edit_raises_no_doubt() {
+    for (name, argument, is_open, expected) in [
+        ("git_create_branch", "repo_path", false, false),
+        ("git_create_branch", "repo_path", true, true),
+        ("git_create_branch", "project_id", false, true),
+        ("git_delete_branch", "repo_path", false, true),
+    ] {
+        let tool = ToolDefinition {
+            annotations: json!({ "readOnlyHint": false, "destructiveHint": false, "openWorldHint": is_open }),
+            ..tool(
+                name,
+                "Creates a new branch",
+                json!({ argument: { "type": "string" } }),
+            )
+        };
+        assert_eq!(waits(&tool, json!({})), expected, "{tool:?}");
+    }
+}
+
+#[test]
 fn a_writing_verb_in_any_clause_ends_only_reading() {
     for (description, expected) in [
         ("Get or set one option.", false),
