@@ -1,6 +1,7 @@
 //! A server at a URL of the command line.
 
 use crate::{
+    client_files::clients::App,
     config::{self, FileProblem, has_password_in_clear},
     credentials::user,
     tls,
@@ -16,6 +17,13 @@ use std::{
 /// Each names a PEM file that clients trust beside their usual authorities: those that run on
 /// Node.js, and Codex.
 const AUTHORITY_VARIABLES: [&str; 2] = ["NODE_EXTRA_CA_CERTS", "CODEX_CA_CERTIFICATE"];
+/// Where the families of Linux, and macOS, keep their authorities in one file.
+const SYSTEM_BUNDLES: [&str; 4] = [
+    "/etc/ssl/certs/ca-certificates.crt",
+    "/etc/pki/ca-trust/extracted/pem/tls-ca-bundle.pem",
+    "/etc/ssl/ca-bundle.pem",
+    "/etc/ssl/cert.pem",
+];
 /// The variables that decide how a protected URL is reached.
 #[rustfmt::skip]
 pub(super) const CONNECTION_VARIABLES: [&str; 10] = [
@@ -48,6 +56,7 @@ impl RemoteArgs {
     /// this process names in its variables. Flags come before those.
     pub(super) fn server_of_client(
         &self,
+        client: Option<App>,
         url: &str,
         headers: &[String],
     ) -> anyhow::Result<Arc<Server>> {
@@ -57,7 +66,8 @@ impl RemoteArgs {
         let mut target = HttpTarget::clone(server.http().context("the server has no URL")?);
         if self.ca_file.is_none() {
             let files = AUTHORITY_VARIABLES.into_iter().filter_map(authority_file);
-            Arc::make_mut(&mut target.pool).extra_ca_files = files.collect();
+            Arc::make_mut(&mut target.pool).extra_ca_files =
+                files.chain(displaced_authorities(client)).collect();
         }
         Ok(server.with_target(target))
     }
@@ -112,6 +122,16 @@ impl RemoteArgs {
             anyhow!(lines.join("\n"))
         })
     }
+}
+
+/// Codex adds `SSL_CERT_FILE` to its usual authorities (openai/codex: `custom_ca.rs`), whereas the
+/// library that loads the system's here takes that file in their place.
+fn displaced_authorities(client: Option<App>) -> Option<PathBuf> {
+    if client != Some(App::Codex) || std::env::var_os("SSL_CERT_FILE").is_none() {
+        return None;
+    }
+    let mut bundles = SYSTEM_BUNDLES.into_iter().map(PathBuf::from);
+    bundles.find(|file| tls::certificates(file).is_ok())
 }
 
 /// A file that cannot be used only causes a warning, as in Node.js: the server may not need it.

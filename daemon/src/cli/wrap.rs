@@ -219,7 +219,8 @@ pub fn run(mut args: WrapArgs) -> anyhow::Result<ExitCode> {
     let server = match &args.upstream {
         Some(url) => {
             let server = if args.entry.is_given() {
-                args.remote.server_of_client(url, &args.headers)?
+                args.remote
+                    .server_of_client(args.entry.client, url, &args.headers)?
             } else {
                 args.remote.server(url, &args.headers)?
             };

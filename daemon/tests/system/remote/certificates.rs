@@ -172,3 +172,27 @@ fn a_protected_url_trusts_the_authorities_of_its_client_beside_the_usual_ones() 
         assert!(reply.to_string().contains(part), "{entry}: {reply}");
     }
 }
+
+/// No test has a key of the system's authorities, so only the error shows that there are any.
+#[test]
+fn under_codex_the_systems_authorities_stay_beside_ssl_cert_file() {
+    let own = Pair::self_signed("own", &[LOCALHOST]);
+    let entry = json!({ "type": "http", "url": own.serve(None)["url"] });
+    let laptop = Laptop::of(SHOP, &json!({ "demo": entry }));
+    laptop.protect("--yes").unwrap();
+    let entry = laptop.json(SHOP)["mcpServers"]["demo"].to_string();
+    for (client, file, part) in [
+        ("codex", json!(own.cert), "serverInfo"),
+        ("codex", json!("/dev/null"), "is not trusted"),
+        ("goose", json!("/dev/null"), "no certificate is trusted"),
+    ] {
+        let mut entry: serde_json::Value =
+            serde_json::from_str(&entry.replace("claude-code", client)).unwrap();
+        entry["env"] =
+            json!({ "SSL_CERT_FILE": file, "SSL_CERT_DIR": "", "NODE_EXTRA_CA_CERTS": "" });
+        let reply = laptop
+            .start_entry("home/shop", &entry)
+            .request("initialize", &json!({}));
+        assert!(reply.to_string().contains(part), "{entry}: {reply}");
+    }
+}
