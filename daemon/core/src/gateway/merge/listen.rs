@@ -3,7 +3,7 @@
 //! A [`Subscription`] follows each server by itself. On a connection that the grant shares it listens for the changes that its
 //! client wants. Once a session has a connection of its own, everything on that server's own stream passes.
 //!
-//! These futures live as long as an idle agent, so they box whatever they do not need while waiting.
+//! These futures live as long as an idle agent, so they box what they do not need while waiting.
 
 mod cursor;
 mod shared;

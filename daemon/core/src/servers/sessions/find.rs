@@ -227,7 +227,10 @@ impl Sessions {
             }
         }
         let found = self.usable(slot, access);
-        let (Some(whereabouts), Some(session)) = (&found, owner.at(access).session()) else {
+        let Some(whereabouts) = &found else {
+            return Ok(None);
+        };
+        let Some(session) = owner.at(access).session() else {
             return Ok(found);
         };
         if was_lost {

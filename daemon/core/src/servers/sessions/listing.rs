@@ -1,8 +1,8 @@
-//! The shared connection on which sessions at an endpoint for several servers list before they call.
+//! The shared connection on which sessions at an endpoint for several servers list until they call.
 //!
-//! One node holds it, and the others pass their lists there. The first session that calls adopts it,
-//! so that a server sees one session for one agent. Otherwise it ends after its last lister. The
-//! ledger lacks its id, so this node must end it at the server, which [`AbandonedSessions`] sees to.
+//! One node holds it, and the others pass their lists there. The first session that calls adopts
+//! it, so that a server sees one session for one agent. Otherwise it ends after its last lister.
+//! The ledger lacks its id, so this node must end it at the server: see [`AbandonedSessions`].
 
 use super::{
     Access, ConnectionOwner, ServerLink, Session, Sessions,
@@ -71,7 +71,7 @@ impl Drop for UnrecordedSession {
 }
 
 impl HeldConnection {
-    /// Keeps its session from being ended when this is dropped, and returns it if it would have been.
+    /// Keeps a drop from ending its session, and returns the session if a drop would have.
     pub(super) fn keep_at_server(&mut self) -> Option<Client> {
         self.unrecorded.take()?.client.take()
     }
@@ -147,14 +147,20 @@ impl Sessions {
         lister: Lister,
         access: &Access<'_>,
     ) {
-        // A list may outlast its session's need for the connection.
-        let has_left = matches!(lister, Lister::Session(key)
-            if self.has_left_listing(key, access.server.scope()));
-        if !has_left && !access.is_stateless() {
-            let slot = self.slot(shared, access);
+        if access.is_stateless() {
+            return;
+        }
+        let slot = self.slot(shared, access);
+        {
             let mut state = slot.state();
             state.used = clock::instant();
             state.listers.add(lister, access.is_listening);
+        }
+        // A list may outlast its session's need for the connection, which the sweep must then end.
+        if let Lister::Session(key) = lister
+            && self.has_left_listing(key, access.server.scope())
+        {
+            slot.state().listers.remove(key);
         }
     }
 

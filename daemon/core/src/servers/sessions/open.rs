@@ -1,4 +1,4 @@
-//! Gives a slot a session at its server: the one that has listed if it can, and otherwise a new one.
+//! Gives a slot a session at its server: the one that has listed if it can, or else a new one.
 //!
 //! An [`Opener`] takes the steps while its request has the slot's turn. Each way through them
 //! writes to the ledger at most once, and ends in an [`Outcome`].
