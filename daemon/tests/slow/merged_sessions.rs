@@ -187,7 +187,10 @@ fn a_change_that_one_node_hears_in_a_session_outdates_the_lists_of_all() {
         _ => asked.text("done"),
     });
     let token = new_token();
-    let files = config(&json!({ "s": server.entry() }), &json!({}), &[&token]);
+    // Pins would tell the other nodes too, once the first has listed again.
+    let mut entry = server.entry();
+    entry["pin"] = json!("off");
+    let files = config(&json!({ "s": entry }), &json!({}), &[&token]);
     let nodes = four(&(files + "baseline: { posture: read-only }\n"));
     let client = askable(nodes[0].gate().client("", &token));
     let call = |node| text(&at(node, &client).legacy_call("s_tidy", json!({})).message());
