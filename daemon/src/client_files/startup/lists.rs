@@ -191,8 +191,11 @@ impl ListRule {
 /// A pattern without a path or a query matches any. Without a port it matches the scheme's own,
 /// or any if its host has a `*`.
 fn matches_url(pattern: &str, url: &str) -> bool {
-    let (Some((scheme, rest)), Ok(url)) = (pattern.split_once("://"), Url::parse(url)) else {
+    let Some((scheme, rest)) = pattern.split_once("://") else {
         return pattern == "*" || pattern == url;
+    };
+    let Ok(url) = Url::parse(url) else {
+        return pattern == url;
     };
     let fits = |pattern: &str, text: &str| Glob::new(pattern).matches(text);
     let (rest, query) = rest.split_once('?').unwrap_or((rest, "*"));

@@ -1,6 +1,6 @@
 //! The one file of a protected server: a policy of any dialect, with a further key `exceptions`.
 //!
-//! Only `protect` knows that key, so a gateway rejects such a file and does not ignore a part of it.
+//! Only `protect` knows that key, so a gateway rejects such a file and ignores no part of it.
 
 use super::{exceptions::StoredException, server::ProtectedServer};
 use crate::{
