@@ -1,6 +1,6 @@
 //! The forms that change the rules of a protected server.
 
-use super::outlook;
+use super::{outlook, reach_of_changes};
 use crate::console::{
     Failure, Page, Reply, Section, Visit,
     ui::{self, Icon, field::hidden},
@@ -29,12 +29,18 @@ struct ServerForm {
     confirmed: bool,
 }
 
-async fn apply(visit: &Visit, change: RuleChange, done: String) -> Reply {
+async fn apply(visit: &Visit, change: RuleChange, mut done: String) -> Reply {
     let ServerForm {
         name,
         target,
         confirmed,
     } = visit.form()?;
+    if !matches!(change, RuleChange::Remove { .. })
+        && let Ok(outlook) = outlook(visit, &name, None).await
+        && let Some(reach) = reach_of_changes(&outlook)
+    {
+        done = format!("{done} {reach}");
+    }
     let changed =
         visit.local(move |local| local.change_rules(&name, target.as_deref(), &change, confirmed));
     visit.go_back(changed.await.map(|()| done))

@@ -40,6 +40,14 @@ async fn outlook(
         .await
 }
 
+/// Which of a server's entries a change affects, if it has several.
+fn reach_of_changes(outlook: &ServerOutlook) -> Option<&'static str> {
+    (outlook.targets.len() > 1).then_some(
+        "Denying a tool, or undoing that, holds for all entries and clones. \
+         An exception holds only for the chosen entry and its values.",
+    )
+}
+
 /// How many tools have each outcome.
 fn tally(outlook: &ServerOutlook) -> Markup {
     html! {

@@ -1,6 +1,6 @@
 //! One protected server: what will happen to each tool, its exceptions, and its masks.
 
-use super::{OUTCOMES, client_in, outlook, tally, target_name, tone};
+use super::{OUTCOMES, client_in, outlook, reach_of_changes, tally, target_name, tone};
 use crate::{
     console::{
         Failure, Page, Reply, Section, Visit, activity,
@@ -133,7 +133,12 @@ fn exception(listed: &ListedException) -> Markup {
                 Exemption::Mask => "The baseline masks nothing",
                 Exemption::MaskOfField(field) => { "No mask for " code { (ui::text(field)) } }
             } }
-            @if let Some(client) = &listed.client { span.call.muted.small { (client_in(client, listed.project.as_deref())) } }
+            @if let Some(client) = &listed.client {
+                span.call.muted.small {
+                    (client_in(client, listed.project.as_deref()))
+                    @if listed.project.is_none() { " in every project" }
+                }
+            }
             @match listed.state {
                 ExceptionState::InForce => {}
                 ExceptionState::Lapsed => span.call.small.lapsed { "Lapsed: its entry has changed." },
@@ -177,6 +182,7 @@ impl RuleCards<'_> {
         let body = match tools {
             Ok(found) => html! {
                 (summary(outlook))
+                @if let Some(reach) = reach_of_changes(outlook) { p.tally { (reach) } }
                 @if found.total == 0 { (ui::nothing("No tool is found.")) }
                 ul.items.next-calls {
                     @for tool in &found.tools {
