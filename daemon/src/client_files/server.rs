@@ -306,17 +306,15 @@ impl Translator<'_> {
         }
         // Without a project a relative path has a certain meaning only if it leads to a file beside the client's own.
         let base = &self.file.origin.base;
-        let values = args.iter().filter_map(Template::as_text).map(|text| {
-            let option = text.split_once('=').filter(|_| text.starts_with('-'));
-            Path::new(option.map_or(text, |(_, value)| value))
-        });
+        let values = args
+            .iter()
+            .filter_map(Template::as_text)
+            .map(path_in_argument);
         let program = Some(program).filter(|path| path.components().count() > 1);
         let relative = values.chain(program).filter(|path| path.is_relative());
         let (files, others): (Vec<_>, Vec<_>) =
             relative.partition(|path| base.join(path).is_file());
-        let is_path = |path: &&Path| {
-            path.starts_with(".") || path.starts_with("..") || Some(*path) == program
-        };
+        let is_path = |path: &&Path| starts_at_working_directory(path) || Some(*path) == program;
         let cwd = Some(&*cwd).filter(|cwd| !cwd.as_os_str().is_empty());
         if let Some(path) = cwd.or(others.into_iter().find(is_path)) {
             bail!(
@@ -395,4 +393,14 @@ fn is_local(url: &str) -> bool {
     let host = uri.host().unwrap_or_default().trim_matches(['[', ']']);
     let is_own = |ip: IpAddr| ip.is_loopback() || ip.is_unspecified();
     host.eq_ignore_ascii_case("localhost") || host.parse().is_ok_and(is_own)
+}
+
+/// An argument, or the value of an `--option=value`, read as a path.
+pub(crate) fn path_in_argument(text: &str) -> &Path {
+    let option = text.split_once('=').filter(|_| text.starts_with('-'));
+    Path::new(option.map_or(text, |(_, value)| value))
+}
+
+pub(crate) fn starts_at_working_directory(path: &Path) -> bool {
+    path.starts_with(".") || path.starts_with("..")
 }

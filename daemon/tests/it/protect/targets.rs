@@ -6,6 +6,7 @@ use std::fs;
 use support::setups::{
     import::assert_says,
     protect::{Laptop, SHOP, demo_entry, target_field},
+    rules::code,
 };
 
 /// What a command prints, without the padding of its tables.
@@ -21,6 +22,129 @@ fn list_tools(laptop: &Laptop, folder: &str) {
 
 fn to_production(entry: &mut Value) {
     entry["env"] = json!({ "DB_HOST": "production" });
+}
+
+const OF_USER: &str = "home/.claude.json";
+
+/// What becomes of a deletion where the client has filled in this database.
+fn deletion_at(laptop: &Laptop, file: &str, folder: &str, database: &str) -> String {
+    fs::create_dir_all(laptop.path(folder)).unwrap();
+    let mut entry = laptop.json(file)["mcpServers"]["demo"].take();
+    entry["env"]["DB"] = json!(database);
+    let mut wrap = laptop.start_entry(folder, &entry).initialized();
+    wrap.request("tools/list", &json!({}));
+    let reply = wrap.call("delete_customer", &json!({}));
+    wrap.finish();
+    code(&reply).unwrap_or("runs").to_owned()
+}
+
+fn with_database(file: &str, written: &str) -> Laptop {
+    let mut entry = demo_entry();
+    entry["env"] = json!({ "DB": written });
+    let laptop = Laptop::of(file, &json!({ "demo": entry }));
+    laptop.protect("--yes").unwrap();
+    laptop
+}
+
+#[test]
+fn an_exception_is_for_the_last_start_in_the_place_where_it_is_given() {
+    for (file, reach) in [(SHOP, "~/shop"), (OF_USER, "in every project")] {
+        let laptop = with_database(file, "${DB}");
+        laptop.write("home/shop/.git/HEAD", "ref: refs/heads/main\n");
+        for line in [
+            "init",
+            "add .",
+            "commit --allow-empty -m first",
+            "worktree add ../tree",
+        ] {
+            git(&laptop, "home/shop", line);
+        }
+        let deletions = || {
+            [("home/shop", "tests"), ("home/tree", "production")]
+                .map(|(folder, database)| deletion_at(&laptop, file, folder, database))
+        };
+        assert_eq!(deletions(), ["approval"; 2]);
+        assert_says(
+            &laptop.answering("y", ALLOW).unwrap(),
+            "latest start in ~/shop",
+        );
+        assert_eq!(deletions(), ["runs", "approval"], "{file}");
+        assert_says(
+            &said(&laptop, "home/shop", "tools demo"),
+            "delete_customer passes",
+        );
+        assert_says(
+            &said(&laptop, "home/tree", "tools demo"),
+            "delete_customer asks",
+        );
+        assert_says(
+            &said(&laptop, "home/tree", "status"),
+            &format!("in force Claude Code {reach}"),
+        );
+        assert!(!said(&laptop, "home/tree", "protect --yes").contains("lapsed"));
+        let line = format!("protect {ALLOW}");
+        assert_says(
+            &laptop.run_in("home", &line).unwrap_err(),
+            &format!("`tollgate {line} ~/"),
+        );
+        assert_says(
+            &laptop.protect("--revoke demo").unwrap(),
+            &format!("{reach})"),
+        );
+    }
+}
+
+#[test]
+fn an_exception_of_a_users_entry_with_a_relative_path_keeps_to_its_folder() {
+    for (path, reach, elsewhere) in [
+        ("./app.db", "only there", "approval"),
+        ("/app.db", "in every project", "runs"),
+    ] {
+        let laptop = with_database(OF_USER, path);
+        let deletion = |folder: &str| deletion_at(&laptop, OF_USER, folder, path);
+        assert_eq!(deletion("home/shop"), "approval");
+        assert_says(&laptop.answering("y", ALLOW).unwrap(), reach);
+        assert_eq!(
+            ["home/shop", "home/blog"].map(deletion),
+            ["runs", elsewhere]
+        );
+    }
+}
+
+#[test]
+fn with_several_entries_the_page_and_its_confirmation_say_how_far_a_change_reaches() {
+    let laptop = shop();
+    list_tools(&laptop, "home/shop");
+    let dashboard = laptop.dashboard();
+    let reach = "Denying a tool, or undoing that, holds for all entries";
+    assert!(!dashboard.entry_page("demo", SHOP).contains(reach));
+    git(&laptop, "home", "clone shop second");
+    list_tools(&laptop, "home/second");
+    let page = dashboard.entry_page("demo", SHOP);
+    assert_says(&page, reach);
+    let fields = [
+        ("name", "demo"),
+        ("tool", "list_customers"),
+        ("outcome", "denied"),
+        target_field(&page),
+    ];
+    assert_says(
+        &dashboard.tab.submit("servers/outcome", &fields),
+        &format!("is now denied. {reach}"),
+    );
+}
+
+#[test]
+fn tools_is_not_about_an_entry_that_an_unprotected_one_overrides() {
+    let laptop = Laptop::protected();
+    list_tools(&laptop, "home/shop");
+    let project = laptop.path("home/shop");
+    let file = json!({ "projects": { project: { "mcpServers": { "demo": demo_entry() } } } });
+    laptop.write(OF_USER, &file.to_string());
+    assert_says(
+        &laptop.run_in("home/shop", "tools demo").unwrap_err(),
+        "is not protected",
+    );
 }
 
 #[test]

@@ -151,7 +151,8 @@ impl Machine {
         folder: &str,
     ) -> Result<Vec<(&'static str, Outcome)>, String> {
         fs::create_dir_all(self.path(folder)).unwrap();
-        let file = self.json(&place.file());
+        let mut file = self.json(&place.file());
+        file["mcpServers"][SERVERS[0]]["env"]["STAGE"] = json!(place.targets[0].stage.to_string());
         let mut wrap = self.start_entry(folder, &file["mcpServers"][SERVERS[server]]);
         let hello = json!({ "jsonrpc": "2.0", "id": 1, "method": "initialize", "params": {
             "protocolVersion": "2025-11-25",
@@ -194,7 +195,7 @@ pub fn plain_file(place: &Place) -> Value {
     let [argument, variable] = target_words(place, 0);
     let [path, header] = target_words(place, 1);
     json!({ "mcpServers": {
-        SERVERS[0]: { "command": "sh", "args": [SERVER, argument], "env": { "DATABASE": variable } },
+        SERVERS[0]: { "command": "sh", "args": [SERVER, argument], "env": { "DATABASE": variable, "STAGE": "${STAGE}" } },
         SERVERS[1]: { "type": "http", "url": AT_URL.at(&path)["url"], "headers": { "X-Api-Key": header } },
     } })
 }

@@ -90,6 +90,11 @@ fn a_new_clone_does_not_get_the_exception_of_a_deleted_one() {
 }
 
 #[test]
+fn an_exception_is_not_for_the_values_of_the_worktree_that_has_started_last() {
+    follow(&[(AddWorktree, SHOP), (Except, SHOP), (StartBelow, COPY)]);
+}
+
+#[test]
 fn a_click_is_for_the_clone_on_the_page() {
     follow(&[(AddClone, SHOP), (PassOnPage, COPY), (StartBelow, SHOP)]);
 }

@@ -27,6 +27,8 @@ pub enum Owner {
 pub struct Target {
     pub argument: usize,
     pub variable: usize,
+    /// What the client fills in for a placeholder of the command. It is in no file.
+    pub stage: usize,
 }
 
 /// A folder with a client's file.

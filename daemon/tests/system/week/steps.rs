@@ -306,6 +306,7 @@ impl Week {
             self.own
                 .git("", &["clone", "--no-local", &from.folder, &new.folder]);
         } else {
+            new.targets[0].stage = (index + 1) % 2;
             let nested = format!("{}/.claude/worktrees", from.folder);
             new.folder = format!("{}/tree-{index}", self.pick(&["home", nested.as_str()]));
             let path = self.own.path(&new.folder);
@@ -339,7 +340,10 @@ impl Week {
         let Owner::Repository(origin) = place.owner else {
             panic!("{} is not in git", place.folder);
         };
-        place.targets = Default::default();
+        for target in &mut place.targets {
+            target.argument = 0;
+            target.variable = 0;
+        }
         place.is_protected = true;
         let his = Place {
             folder: origin.to_owned(),

@@ -4,13 +4,15 @@ use super::{
     change::{FreesAnyCode, misspelt},
     confirm,
     named::NamedServer,
-    server::ProtectedServer,
+    server::{ProtectedServer, StartedSetup},
     shown,
     targets::{PresentTarget, described},
 };
 use crate::cli::import::document::Document;
 use anyhow::{Context as _, ensure};
-use proto::policy::outlook::{ExceptedCall, Exemption, RuleChange};
+use proto::policy::outlook::{
+    ExceptedCall, ExceptionState, Exemption, ListedException, RuleChange,
+};
 use serde_json::{Map, Value};
 use std::process::ExitCode;
 
@@ -19,7 +21,8 @@ const OTHER_OPTIONS: [&str; 6] = ["posture", "include", "undo", "yes", "dry_run"
 #[derive(Debug, Default, clap::Args)]
 #[group(conflicts_with_all = OTHER_OPTIONS)]
 pub(super) struct ExceptionArgs {
-    /// Let one tool of a protected server pass without asking, until its command, URL or variables change
+    /// Let one tool of a protected server pass without asking, until its command, URL or
+    /// variables change
     #[arg(long, value_name = "SERVER/TOOL")]
     allow: Option<String>,
     /// Allow only the call with exactly these arguments. May be repeated
@@ -105,7 +108,8 @@ pub(super) fn run(args: &ExceptionArgs, files: &[Document]) -> anyhow::Result<Ex
     if args.revoke.is_some() {
         return revoke(&found.servers, named, part);
     }
-    let PresentTarget { listed, rules } = found.only_target(name)?;
+    let option = args.allow.as_ref().map_or("--unmask", |_| "--allow");
+    let PresentTarget { listed, rules } = found.only_target(name, &format!("{option} {named}"))?;
     let server = &rules.servers[0];
     let what = match part {
         Some(tool) if args.allow.is_some() => args.for_tool(server, tool)?,
@@ -141,8 +145,12 @@ pub(super) fn run(args: &ExceptionArgs, files: &[Document]) -> anyhow::Result<Ex
         ),
     };
     let place = described(listed);
+    let reach = rules.setup.as_ref().map(reach).unwrap_or_default();
     let otherwise = "a person gives an exception, so run this in a terminal";
-    confirm(&format!("{action}, at {name} ({place})?"), otherwise)?;
+    confirm(
+        &format!("{reach} {action}, at {name} ({place})?"),
+        otherwise,
+    )?;
     if let Some(risk) = &second_step {
         confirm(
             &format!("{risk}; --with NAME=VALUE alone would allow only one call. Allow any code?"),
@@ -155,6 +163,29 @@ pub(super) fn run(args: &ExceptionArgs, files: &[Document]) -> anyhow::Result<Ex
         shown(&server.policy())
     );
     Ok(ExitCode::SUCCESS)
+}
+
+/// Values are stored only as a hash, so a person can tell them only by their start.
+fn reach(setup: &StartedSetup) -> String {
+    let folder = setup.folder().map(shown).unwrap_or_default();
+    let extent = if setup.is_outside || setup.target.folder.is_some() {
+        "only there"
+    } else if setup.project.is_some() {
+        "in every worktree that has them"
+    } else {
+        "in every project that has them"
+    };
+    format!("This is for the values of the latest start in {folder}, and holds {extent}.")
+}
+
+/// An exception of the first format has no client.
+fn with_origin(exception: &ListedException) -> String {
+    let what = &exception.what;
+    let project = exception.project.as_deref().unwrap_or("every project");
+    match &exception.client {
+        Some(client) => format!("{what} ({client} in {project})"),
+        None => what.to_string(),
+    }
 }
 
 /// This only restricts, so it needs no person, and covers all clones.
@@ -173,7 +204,7 @@ fn revoke(
             let change = RuleChange::Remove { id: own.id() };
             if is_meant && server.stored_exceptions()?.contains(&own) {
                 server.restrictions()?.change(&change, false)?;
-                removed.push(what.to_string());
+                removed.push(with_origin(&own.listed(ExceptionState::Lapsed)));
             }
         }
     }

@@ -64,7 +64,7 @@ struct FirstException {
 pub(super) fn lapsed(registry: &Registry, entry: &LocatedEntry, found: &Membership) -> Vec<String> {
     let mut given = BTreeSet::new();
     let mut holding = BTreeSet::new();
-    let setups = registry.last_setups(found);
+    let setups = registry.last_setups(entry, found);
     for server in found.own.iter().map(|&at| &registry.servers[at]) {
         for own in server.stored_exceptions().unwrap_or_default() {
             if setups
@@ -72,7 +72,7 @@ pub(super) fn lapsed(registry: &Registry, entry: &LocatedEntry, found: &Membersh
                 .any(|setup| own.holds(server, &found.entry_hash, setup.as_ref()))
             {
                 holding.insert(own.what().to_string());
-            } else if own.was_given_for(server, entry) {
+            } else if own.was_given_for(server, entry) && !own.holds_for_a_last_start(server) {
                 given.insert(own.what().to_string());
             }
         }
@@ -159,11 +159,12 @@ impl StoredException {
     }
 
     pub(super) fn listed(&self, state: ExceptionState) -> ListedException {
+        let folder = self.target.as_ref().and_then(|own| own.folder.as_deref());
         ListedException {
             id: self.id(),
             what: self.what(),
             client: self.client.clone(),
-            project: self.project.as_deref().map(shown),
+            project: self.project.as_deref().or(folder).map(shown),
             state,
         }
     }
@@ -176,11 +177,16 @@ impl StoredException {
             .is_some_and(|(server, entry)| self.holds(server, entry, rules.setup.as_ref()))
     }
 
+    fn holds_for_a_last_start(&self, server: &ProtectedServer) -> bool {
+        let mut targets = server.targets().into_iter().flatten();
+        targets.any(|own| own.rules.setup.is_some() && self.holds_for(server, &own.rules))
+    }
+
     /// Takes the hash of an entry, which has no `setup` before its first start.
     fn holds(&self, server: &ProtectedServer, entry: &str, setup: Option<&StartedSetup>) -> bool {
         let values = setup.map(|own| &own.target.values);
         match (&self.target, &server.first_target) {
-            (Some(own), _) => own.entry == entry && values.is_none_or(|now| *now == own.values),
+            (Some(own), _) => own.entry == entry && setup.is_none_or(|now| now.target == *own),
             (None, Some(first)) => {
                 first.entry.as_deref() == Some(entry)
                     && (first.command.is_none() || first.command == self.command)

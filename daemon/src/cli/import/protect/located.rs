@@ -3,12 +3,15 @@
 use super::{
     discovery, entry,
     repository::{Project, real_path},
-    server::{EntryLocation, Identity},
+    server::{EntryLocation, Identity, StartPlace},
 };
-use crate::cli::import::{
-    command_line::CommandLine,
-    document::{Document, Entry, members},
-    origin, read,
+use crate::{
+    cli::import::{
+        command_line::CommandLine,
+        document::{Document, Entry, members},
+        origin, read,
+    },
+    client_files::server::{path_in_argument, starts_at_working_directory},
 };
 use serde_json::{Value, json};
 use std::{
@@ -16,7 +19,7 @@ use std::{
     env,
     ffi::OsString,
     fs,
-    path::Path,
+    path::{Path, PathBuf},
 };
 
 /// How many files of a folder are searched for copies of an entry, and how large each may be.
@@ -95,6 +98,34 @@ impl LocatedEntry {
             self.value["cwd"],
             self.value["envFile"],
         ])
+    }
+
+    /// Where this process runs, if this entry has started it.
+    pub(super) fn present_place(&self) -> StartPlace {
+        let here = real_path(&env::current_dir().unwrap_or_default());
+        let project = self.location.project.as_ref();
+        let folder = project.filter(|own| here.starts_with(own)).unwrap_or(&here);
+        StartPlace {
+            location: self.location.clone(),
+            // JSON cannot store a path that is not Unicode.
+            folder: folder.to_string_lossy().into_owned().into(),
+        }
+    }
+
+    /// The working directory, if this is a user's own entry that acts on other files in each.
+    pub(super) fn target_folder(&self) -> Option<PathBuf> {
+        let words = CommandLine::words(&self.value).unwrap_or_default();
+        let values = self.variables().into_values().filter_map(Value::as_str);
+        let mut paths = words
+            .iter()
+            .map(String::as_str)
+            .chain(values)
+            .map(path_in_argument);
+        let is_relative = match self.value["cwd"].as_str() {
+            Some(folder) => Path::new(folder).is_relative(),
+            None => paths.any(starts_at_working_directory),
+        };
+        (self.project.is_none() && is_relative).then(|| self.present_place().folder)
     }
 
     /// The values that this process has for the entry's variables, with placeholders filled in.

@@ -11,9 +11,16 @@ use super::{
     server::ProtectedServer,
     targets::{PresentTarget, described},
 };
-use crate::cli::import::{document::Document, names};
+use crate::cli::import::{
+    document::{Document, Entry},
+    names,
+};
 use anyhow::{Context as _, bail, ensure};
-use std::{env, path::Path};
+use std::{
+    cmp::Reverse,
+    env,
+    path::{Path, PathBuf},
+};
 
 pub(super) const NOT_PROTECTED: &str =
     "is not protected, so all its calls pass: run `tollgate protect` in its project";
@@ -21,8 +28,9 @@ pub(super) const NOT_PROTECTED: &str =
 pub(super) struct NamedServer {
     /// There is at least one. An entry of the first format may have several.
     pub servers: Vec<ProtectedServer>,
-    /// There is none if the entry that is meant is not protected.
+    /// There is none if the entry that is meant is not protected. The nearest start comes first.
     pub targets: Vec<PresentTarget>,
+    here: PathBuf,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -42,9 +50,35 @@ impl Nearness {
             Some(_) => Self::OtherProject,
         }
     }
+
+    /// `None`: it has not started, or only outside its project.
+    fn of_start(target: &PresentTarget, here: &Path) -> Option<Self> {
+        let setup = target.rules.setup.as_ref().filter(|own| !own.is_outside)?;
+        Some(Self::of(setup.folder(), here))
+    }
+}
+
+/// Claude Code prefers a project's entry in the user's file to that in the project's own file.
+fn is_overridden(file: &Document, entry: &Entry, files: &[Document]) -> bool {
+    let project = file.project(entry).map(real_path);
+    let of_client = files.iter().filter(|own| own.origin.app == file.origin.app);
+    let namesakes = of_client
+        .flat_map(|own| &own.entries)
+        .filter(|own| own.name == entry.name);
+    let mut projects = namesakes.filter_map(|own| own.project.as_deref());
+    entry.project.is_none() && projects.any(|own| Some(real_path(Path::new(own))) == project)
 }
 
 impl NamedServer {
+    fn new(servers: Vec<ProtectedServer>, mut targets: Vec<PresentTarget>, here: PathBuf) -> Self {
+        targets.sort_by_key(|own| Reverse(Nearness::of_start(own, &here)));
+        Self {
+            servers,
+            targets,
+            here,
+        }
+    }
+
     /// `files` are those that the command names, or else those around the working directory.
     pub(super) fn find(name: &str, files: &[Document]) -> anyhow::Result<Self> {
         let titled = ProtectedServer::titled()?;
@@ -59,7 +93,8 @@ impl NamedServer {
                 if let Ok(located) = LocatedEntry::new(file, entry, &entry.value) {
                     let found = registry.enter(&located);
                     if has_name || by_title.is_some_and(|own| registry.is_of(&found, own)) {
-                        meant.push((nearness, Some((located, found))));
+                        let is_used = !is_overridden(file, entry, files);
+                        meant.push((nearness, is_used.then_some((located, found))));
                     }
                 } else if has_name && matches!(nearness, Nearness::Project { .. }) {
                     meant.push((nearness, None));
@@ -80,20 +115,15 @@ impl NamedServer {
                 );
                 let targets = entries
                     .iter()
-                    .flat_map(|(entry, found)| registry.targets_of_entry(entry, found));
-                Ok(Self {
-                    targets: targets.collect(),
-                    servers: first
-                        .own
-                        .iter()
-                        .map(|&at| registry.servers[at].clone())
-                        .collect(),
-                })
+                    .flat_map(|(entry, found)| registry.targets_of_entry(entry, found))
+                    .collect();
+                let servers = first.own.iter().map(|&at| registry.servers[at].clone());
+                Ok(Self::new(servers.collect(), targets, here))
             }
-            (None, Some(server)) => Ok(Self {
-                targets: nearest.map_or_else(|| registry.targets(server), |_| Vec::new()),
-                servers: vec![server.clone()],
-            }),
+            (None, Some(server)) => {
+                let targets = nearest.map_or_else(|| registry.targets(server), |_| Vec::new());
+                Ok(Self::new(vec![server.clone()], targets, here))
+            }
             (None, None) if nearest.is_some() => bail!("`{name}` {NOT_PROTECTED}"),
             (None, None) if titled.is_empty() => {
                 bail!("no server is protected: run `tollgate protect`")
@@ -104,8 +134,8 @@ impl NamedServer {
         }
     }
 
-    /// The target for an exception, which is never guessed.
-    pub(super) fn only_target(&self, name: &str) -> anyhow::Result<&PresentTarget> {
+    /// The target for an exception, which is never guessed. `option` is such as `--allow a/b`.
+    pub(super) fn only_target(&self, name: &str, option: &str) -> anyhow::Result<&PresentTarget> {
         let first = self
             .targets
             .first()
@@ -114,9 +144,16 @@ impl NamedServer {
             .targets
             .iter()
             .filter(|own| own.rules.entry_hash.is_some());
+        let nearness = |own: &PresentTarget| Nearness::of_start(own, &self.here);
+        let started = |own: &PresentTarget| own.rules.setup.clone().map(|setup| setup.target);
+        let agrees = |own: &PresentTarget| {
+            own.rules.entry_hash == first.rules.entry_hash
+                && (nearness(own) < nearness(first) || started(own) == started(first))
+        };
         ensure!(
-            certain.all(|own| own.rules.entry_hash == first.rules.entry_hash),
-            "`{name}` has several entries: run this in its project, or name its file too. There are {}",
+            certain.all(agrees),
+            "`{name}` has several entries: run this in its project, and name its file, as in `tollgate protect {option} {}`. There are {}",
+            first.listed.file,
             Vec::from_iter(self.targets.iter().map(|own| described(&own.listed))).join("; ")
         );
         Ok(first)

@@ -102,7 +102,11 @@ impl ProtectedServer {
         }
         let baseline = BaselineFile::new()?;
         let is_read_only = baseline.parse(&baseline.text()?)?.posture == Posture::ReadOnly;
-        let targets = self.targets()?;
+        let mut targets = self.targets()?;
+        // A copy of an entry that has never started would match the exceptions of all values.
+        let setups = targets.iter().filter_map(|own| own.rules.setup.as_ref());
+        let started = BTreeSet::from_iter(setups.map(|own| Some(own.target.entry.clone())));
+        targets.retain(|own| own.rules.setup.is_some() || !started.contains(&own.rules.entry_hash));
         let listed = stored.iter().map(|own| {
             let mut listed = own.listed(ExceptionState::Lapsed);
             let holding = targets
@@ -117,7 +121,9 @@ impl ProtectedServer {
             });
             if let Some(target) = closest {
                 listed.client = Some(target.client.clone());
-                listed.project.clone_from(&target.project);
+                if self.scope != Scope::User {
+                    listed.project.clone_from(&target.project);
+                }
                 listed.state = if is_read_only && listed.what.tool().is_some() {
                     ExceptionState::Suspended
                 } else {

@@ -46,8 +46,9 @@ pub(in crate::cli) fn is_in_use() -> bool {
 
 /// The tools of the server that has this name here, and what will happen to them.
 pub(in crate::cli) fn tools(name: &str) -> anyhow::Result<(Vec<Tool>, ServerOutlook)> {
-    let NamedServer { servers, targets } =
-        NamedServer::find(name, &discovery::files(&[])?.documents)?;
+    let NamedServer {
+        servers, targets, ..
+    } = NamedServer::find(name, &discovery::files(&[])?.documents)?;
     let tools = servers[0].tools();
     let outlook = servers[0].outlook(&targets, None, tools.as_deref().unwrap_or_default())?;
     Ok((
@@ -124,7 +125,9 @@ pub(in crate::cli) fn limits(query: &GetLimits) -> anyhow::Result<Limits> {
             Err(error) => missing.push(plain(&format!("NOT SHOWN: {title}: {error:#}"))),
         }
     }
-    if let (Some(text), None) = (&query.filter, named) {
+    if let Some(text) = &query.filter
+        && named.is_none()
+    {
         counters.retain(|own| own.limit.contains(text) || own.counter == *text);
     }
     counters.sort_by(|one, other| one.limit.cmp(&other.limit));

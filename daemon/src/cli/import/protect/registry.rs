@@ -195,7 +195,12 @@ impl Registry {
             return self.applicable(&all, None, None);
         };
         let values = self.hash(&candidates.present_target(command));
-        let target = Target { entry, values };
+        let folder = candidates.entries[0].target_folder();
+        let target = Target {
+            entry,
+            values,
+            folder,
+        };
         self.servers[all[0]].add_setup(candidates, &target);
         for &at in &all {
             first_format::bind_values(&mut self.servers[at], &target, command);

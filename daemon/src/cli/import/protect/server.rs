@@ -28,7 +28,7 @@ pub(super) const STATE_FOLDER: &str = ".local/state/tollgate";
 /// These neither split an entry's `command` nor expand `~` in it.
 pub(super) const LITERAL_CLIENTS: [App; 3] = [App::ClaudeCode, App::Codex, App::Gemini];
 /// How many setups of a server are remembered.
-const SETUPS_MAX: usize = 32;
+const SETUPS_MAX: usize = 256;
 
 // The options of `tollgate wrap` that `tollgate protect` writes.
 #[derive(Clone, Debug, Default, clap::Args)]
@@ -137,16 +137,27 @@ pub(super) struct EntryLocation {
     pub project: Option<PathBuf>,
 }
 
-/// What a running server acts on, as two keyed hashes. An exception holds for one target.
+/// What a running server acts on. An exception holds for one target.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(super) struct Target {
-    /// Of the entry as it is written, and of its clone. `protect` can compute this one too.
+    /// A keyed hash of the entry as it is written, and of its clone. `protect` can compute it too.
     pub entry: String,
-    /// Of the command or URL and the entry's variables, as the client has filled them in.
+    /// A keyed hash of the command or URL and the variables, as the client has filled them in.
     pub values: String,
+    /// The working directory of a user's own entry that has a relative path.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub folder: Option<PathBuf>,
 }
 
-/// A target with which a server has been started.
+/// Where a server has been started. A client may fill in other values in each place.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(super) struct StartPlace {
+    pub location: EntryLocation,
+    /// The entry's project if the working directory was in it, or else the working directory.
+    pub folder: PathBuf,
+}
+
+/// A target with which a server has been started in one place.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(super) struct StartedSetup {
     /// Approvals have this in their label, so that an answer is for the target that has asked.
@@ -158,6 +169,13 @@ pub(super) struct StartedSetup {
     /// Its working directory was not in its project.
     #[serde(default)]
     pub is_outside: bool,
+    pub place: Option<StartPlace>,
+}
+
+impl StartedSetup {
+    pub(super) fn folder(&self) -> Option<&Path> {
+        Some(&self.place.as_ref()?.folder)
+    }
 }
 
 pub(super) fn home() -> anyhow::Result<PathBuf> {
@@ -291,10 +309,14 @@ impl ProtectedServer {
     pub(super) fn add_setup(&mut self, candidates: &Candidates, target: &Target) {
         let entry = &candidates.entries[0];
         let highest = self.setups.iter().map(|own| own.number).max();
-        let known = self.setups.iter().position(|own| own.target == *target);
-        let number = known.map_or(highest.unwrap_or(0) + 1, |at| self.setups.remove(at).number);
+        let known = self.setups.iter().find(|own| own.target == *target);
+        let number = known.map_or(highest.unwrap_or(0) + 1, |own| own.number);
+        let place = Some(entry.present_place());
+        self.setups
+            .retain(|own| own.target != *target || own.place != place);
         self.setups.push(StartedSetup {
             number,
+            place,
             target: target.clone(),
             client: entry.identity.client.client().name.to_owned(),
             project: entry.folder_in_clone().map(Path::to_owned),

@@ -11,6 +11,7 @@ use super::{
 use crate::hash::fingerprint;
 use anyhow::Context as _;
 use proto::policy::outlook::ListedTarget;
+use std::collections::BTreeMap;
 
 pub(super) struct PresentTarget {
     pub listed: ListedTarget,
@@ -34,7 +35,7 @@ pub(super) fn described(target: &ListedTarget) -> String {
 }
 
 impl Registry {
-    /// An entry has one target, or two if it has been started both in its project and outside.
+    /// One target for each of [`Self::last_setups`].
     pub(super) fn targets_of_entry(
         &mut self,
         entry: &LocatedEntry,
@@ -43,7 +44,13 @@ impl Registry {
         let LocatedEntry {
             identity, location, ..
         } = entry;
-        let setups = self.last_setups(found);
+        let setups = self.last_setups(entry, found);
+        let differs_by_folder = setups
+            .iter()
+            .flatten()
+            .filter(|own| !own.is_outside)
+            .count()
+            > 1;
         let with_setup = |setup: Option<StartedSetup>| {
             let is_outside = setup.as_ref().is_some_and(|own| own.is_outside);
             let (all, entry_hash) = if is_outside {
@@ -52,14 +59,23 @@ impl Registry {
             } else {
                 (found.all(), Some(found.entry_hash.clone()))
             };
-            let key = fingerprint(&format!("{:?}", (location, &entry.key, is_outside)));
+            let project = setup
+                .as_ref()
+                .filter(|own| !is_outside && (differs_by_folder || own.target.folder.is_some()))
+                .and_then(StartedSetup::folder)
+                .or(location.project.as_deref())
+                .map(shown);
+            let key = fingerprint(&format!(
+                "{:?}",
+                (location, &entry.key, &project, is_outside)
+            ));
             PresentTarget {
                 rules: self.applicable(&all, entry_hash, setup.as_ref()),
                 listed: ListedTarget {
                     id: fingerprint(&format!("{key} {:?}", setup.map(|own| own.target))),
                     key,
                     client: location.client.client().name.to_owned(),
-                    project: location.project.as_deref().map(shown),
+                    project,
                     file: shown(&location.file),
                     is_outside,
                 },
@@ -68,20 +84,42 @@ impl Registry {
         setups.into_iter().map(with_setup).collect()
     }
 
-    /// The last start of an entry in its project and the last outside, or else one `None`.
-    pub(super) fn last_setups(&self, found: &Membership) -> Vec<Option<StartedSetup>> {
-        let last = |is_outside| {
-            let mut all = found
-                .own
-                .iter()
-                .flat_map(|&at| self.servers[at].setups.iter().rev());
-            all.find(|own| own.target.entry == found.entry_hash && own.is_outside == is_outside)
-                .cloned()
-        };
-        match (last(false), last(true)) {
-            (inside @ Some(_), outside @ Some(_)) => vec![inside, outside],
-            (inside, outside) => vec![inside.or(outside)],
+    /// The last start of an entry in each of its folders, or just one if they all agree, and then
+    /// the last outside its project. An entry that has not started has one `None`.
+    pub(super) fn last_setups(
+        &self,
+        entry: &LocatedEntry,
+        found: &Membership,
+    ) -> Vec<Option<StartedSetup>> {
+        let mut by_folder = BTreeMap::new();
+        let mut inside = None;
+        let mut outside = None;
+        let started = found
+            .own
+            .iter()
+            .rev()
+            .flat_map(|&at| &self.servers[at].setups);
+        for setup in started.filter(|own| own.target.entry == found.entry_hash) {
+            if setup.is_outside {
+                // Nothing tells which worktree's file the client has read.
+                outside = Some(setup);
+            } else if let Some(place) = &setup.place
+                && place.location == entry.location
+                && place.folder.exists()
+            {
+                by_folder.insert(&place.folder, setup);
+                inside = Some(setup);
+            }
         }
+        let mut all = match inside {
+            Some(last) if by_folder.values().all(|own| own.target == last.target) => vec![last],
+            _ => by_folder.into_values().collect(),
+        };
+        all.extend(outside);
+        if all.is_empty() {
+            return vec![None];
+        }
+        all.into_iter().cloned().map(Some).collect()
     }
 
     /// In the order in which their entries were first seen.

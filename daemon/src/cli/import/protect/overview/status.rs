@@ -116,12 +116,16 @@ impl Protection {
     fn exceptions_text(&self) -> String {
         let rows = self.exceptions.iter().map(|own| {
             let exception = &own.exception;
+            let everywhere = exception
+                .client
+                .as_ref()
+                .map(|_| "in every project".to_owned());
             [
                 own.server.clone(),
                 exception.what.to_string(),
                 exception.state.as_str().to_owned(),
                 exception.client.clone().unwrap_or_default(),
-                exception.project.clone().unwrap_or_default(),
+                exception.project.clone().or(everywhere).unwrap_or_default(),
             ]
         });
         let heading = ["SERVER", "EXCEPTION", "STATE", "CLIENT", "PROJECT"];
