@@ -162,7 +162,8 @@ fn a_surplus_reply_of_any_size_form_or_status_reaches_no_other_client_and_refund
         &[&token],
     );
     let gate = Gate::start(&(files + "runtimes: 1\n"));
-    let (first, mut second) = (gate.client("s", &token), gate.client("s", &token));
+    let first = gate.client("s", &token);
+    let mut second = gate.client("s", &token);
     second.initialize("2025-11-25");
 
     let long = SECRET.repeat(12_000);

@@ -77,7 +77,8 @@ impl Recorder {
     /// kept, since a sentence that was made for this call may quote its arguments.
     #[cold]
     pub fn rule_message(&mut self, denial: &Denial<'_>) {
-        if let (Code::Rule, Cow::Borrowed(message)) = (denial.code, &denial.message)
+        if let Cow::Borrowed(message) = &denial.message
+            && denial.code == Code::Rule
             && denial.rule.starts_with('/')
             && !message.is_empty()
         {
