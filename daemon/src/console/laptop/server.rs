@@ -141,7 +141,7 @@ fn exception(listed: &ListedException) -> Markup {
             }
             @match listed.state {
                 ExceptionState::InForce => {}
-                ExceptionState::Lapsed => span.call.small.lapsed { "Lapsed: its entry has changed." },
+                ExceptionState::Lapsed => span.call.small.lapsed { "Lapsed, until its entry has those values again." },
                 ExceptionState::Suspended => span.call.small.lapsed { "Suspended while only reading is allowed." },
             }
         }

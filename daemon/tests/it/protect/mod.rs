@@ -6,7 +6,7 @@ mod dashboard;
 mod exceptions;
 mod files;
 mod remote;
-mod repositories;
+pub mod repositories;
 mod running;
 mod startup;
 mod targets;

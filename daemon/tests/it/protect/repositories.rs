@@ -14,7 +14,7 @@ use support::{
 
 pub(super) const ALLOW: &str = "--allow demo/delete_customer";
 
-pub(super) fn git(laptop: &Laptop, folder: &str, line: &str) {
+pub fn git(laptop: &Laptop, folder: &str, line: &str) {
     let mut git = laptop.program_in(folder, "git");
     git.args(["-c", "user.name=Ana", "-c", "user.email=ana@example.com"]);
     let output = git.args(line.split(' ')).output().unwrap();

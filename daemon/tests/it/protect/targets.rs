@@ -284,3 +284,35 @@ fn undoing_all_reaches_a_worktree_in_which_nothing_has_started() {
         demo_entry()
     );
 }
+
+#[test]
+fn a_relative_path_keeps_an_exception_to_the_folder_where_it_has_started_and_was_given() {
+    for (file, path) in [(OF_USER, "app.db"), (SHOP, "./app.db")] {
+        let laptop = with_database(file, path);
+        let folders = ["home/shop", "home/shop/production"];
+        for folder in folders {
+            laptop.write(&format!("{folder}/app.db"), "");
+        }
+        let deletion = |folder: &str| deletion_at(&laptop, file, folder, path);
+        assert_eq!(deletion(folders[1]), "approval");
+        assert_says(
+            &laptop.answering("y", ALLOW).unwrap_err(),
+            "has not started here",
+        );
+        assert_eq!(deletion(folders[0]), "approval");
+        laptop.answering("y", ALLOW).unwrap();
+        assert_eq!(folders.map(deletion), ["runs", "approval"], "{file}");
+    }
+}
+
+#[test]
+fn tools_is_not_about_another_project_where_the_users_own_entry_is_unprotected() {
+    let laptop = Laptop::protected();
+    list_tools(&laptop, "home/shop");
+    let file = json!({ "mcpServers": { "demo": demo_entry() } });
+    laptop.write(OF_USER, &file.to_string());
+    assert_says(
+        &laptop.run_in("home", "tools demo").unwrap_err(),
+        "is not protected",
+    );
+}

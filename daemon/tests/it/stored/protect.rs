@@ -214,3 +214,22 @@ fn an_earlier_entry_follows_a_policy_with_todays_name_and_keeps_its_exception_in
         }
     }
 }
+
+#[test]
+fn an_earlier_exception_does_not_take_its_values_from_a_worktree() {
+    let (laptop, _) = laptop_with("protect-e75d3df");
+    let mut file = laptop.json(SHOP);
+    file["mcpServers"]["demo"]["env"] = json!({ "DB": "${DB}" });
+    laptop.write(SHOP, &file.to_string());
+    laptop.write("home/shop/.git/HEAD", "ref: refs/heads/main\n");
+    for line in ["init", "add .", "commit -m first", "worktree add ../tree"] {
+        crate::protect::repositories::git(&laptop, "home/shop", line);
+    }
+    laptop.protect("--yes").unwrap();
+    for (folder, expected) in [("home/tree", Some("approval")), ("home/shop", None)] {
+        let entry = &mut file["mcpServers"]["demo"];
+        entry["env"]["DB"] = json!(folder);
+        let mut wrap = laptop.start_entry(folder, entry).initialized();
+        assert_eq!(code(&wrap.call("delete_customer", &json!({}))), expected);
+    }
+}

@@ -5,7 +5,7 @@
 
 use super::{
     entry,
-    located::LocatedEntry,
+    located::{Candidates, LocatedEntry},
     registry::Registry,
     repository::{Project, real_path},
     server::{EntryLocation, Identity, ProtectedServer, Scope, Target, protected_states},
@@ -192,14 +192,30 @@ pub(super) fn bind_entry(
     };
     if is_same {
         first.entry = Some(entry_hash.to_owned());
-        first.location = Some(entry.location.clone());
+        first
+            .location
+            .take_if(|own| own.file == entry.location.file || !own.file.exists());
+        first.location.get_or_insert_with(|| entry.location.clone());
     }
 }
 
-pub(super) fn bind_values(server: &mut ProtectedServer, target: &Target, command: &str) {
+/// Only a start from the file that had the exception tells its values. A worktree may have others.
+pub(super) fn bind_values(
+    server: &mut ProtectedServer,
+    candidates: &Candidates,
+    target: &Target,
+    command: &str,
+) {
+    let has_started = |own: &EntryLocation| {
+        candidates
+            .entries
+            .iter()
+            .any(|entry| entry.location.file == own.file)
+    };
     if let Some(first) = &mut server.first_target
         && first.entry.as_ref() == Some(&target.entry)
         && first.values.is_none()
+        && first.location.iter().all(has_started)
     {
         first.values = Some(target.values.clone());
         first.command = Some(command.to_owned());

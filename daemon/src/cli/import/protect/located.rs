@@ -102,17 +102,20 @@ impl LocatedEntry {
 
     /// Where this process runs, if this entry has started it.
     pub(super) fn present_place(&self) -> StartPlace {
-        let here = real_path(&env::current_dir().unwrap_or_default());
-        let project = self.location.project.as_ref();
-        let folder = project.filter(|own| here.starts_with(own)).unwrap_or(&here);
+        let here = working_directory();
+        let project = self
+            .location
+            .project
+            .clone()
+            .filter(|own| here.starts_with(own));
         StartPlace {
             location: self.location.clone(),
-            // JSON cannot store a path that is not Unicode.
-            folder: folder.to_string_lossy().into_owned().into(),
+            folder: self.target_folder().or(project).unwrap_or(here),
         }
     }
 
-    /// The working directory, if this is a user's own entry that acts on other files in each.
+    /// The working directory, if the entry acts on other files in each. The top of its project
+    /// is none, so that worktrees share their exceptions.
     pub(super) fn target_folder(&self) -> Option<PathBuf> {
         let words = CommandLine::words(&self.value).unwrap_or_default();
         let values = self.variables().into_values().filter_map(Value::as_str);
@@ -122,10 +125,14 @@ impl LocatedEntry {
             .chain(values)
             .map(path_in_argument);
         let is_relative = match self.value["cwd"].as_str() {
-            Some(folder) => Path::new(folder).is_relative(),
-            None => paths.any(starts_at_working_directory),
+            Some(folder) => self.project.is_none() && Path::new(folder).is_relative(),
+            None => paths.any(|path| {
+                let is_file = || path.is_relative() && path.extension().is_some() && path.is_file();
+                starts_at_working_directory(path) || is_file()
+            }),
         };
-        (self.project.is_none() && is_relative).then(|| self.present_place().folder)
+        Some(working_directory())
+            .filter(|here| is_relative && self.location.project.as_ref() != Some(here))
     }
 
     /// The values that this process has for the entry's variables, with placeholders filled in.
@@ -277,4 +284,10 @@ pub(super) fn entries_of(text: &str, at: &EntryLocation) -> Vec<LocatedEntry> {
         ))
     };
     file.entries.iter().filter_map(located).collect()
+}
+
+fn working_directory() -> PathBuf {
+    let here = real_path(&env::current_dir().unwrap_or_default());
+    // JSON cannot store a path that is not Unicode.
+    here.to_string_lossy().into_owned().into()
 }

@@ -96,7 +96,7 @@ impl NamedServer {
                         let is_used = !is_overridden(file, entry, files);
                         meant.push((nearness, is_used.then_some((located, found))));
                     }
-                } else if has_name && matches!(nearness, Nearness::Project { .. }) {
+                } else if has_name && nearness > Nearness::OtherProject {
                     meant.push((nearness, None));
                 }
             }
@@ -156,6 +156,13 @@ impl NamedServer {
             first.listed.file,
             Vec::from_iter(self.targets.iter().map(|own| described(&own.listed))).join("; ")
         );
+        if let Some(folder) = started(first).and_then(|target| target.folder) {
+            ensure!(
+                self.here.starts_with(&folder),
+                "`{name}` acts on the folder that it starts in, and has not started here: start its client here, or run this in {}",
+                super::shown(&folder)
+            );
+        }
         Ok(first)
     }
 }

@@ -203,7 +203,7 @@ impl Registry {
         };
         self.servers[all[0]].add_setup(candidates, &target);
         for &at in &all {
-            first_format::bind_values(&mut self.servers[at], &target, command);
+            first_format::bind_values(&mut self.servers[at], candidates, &target, command);
         }
         self.applicable(&all, Some(target.entry), self.servers[all[0]].setups.last())
     }

@@ -144,7 +144,7 @@ pub(super) struct Target {
     pub entry: String,
     /// A keyed hash of the command or URL and the variables, as the client has filled them in.
     pub values: String,
-    /// The working directory of a user's own entry that has a relative path.
+    /// The working directory of an entry with a relative path, unless that is its project.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub folder: Option<PathBuf>,
 }
