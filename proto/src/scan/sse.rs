@@ -93,7 +93,16 @@ impl EventSplitter {
             if counted(raw) > self.event_bytes_max {
                 return Err(EventTooLong);
             }
-            let mut raw = without_marks(raw).to_vec();
+            let raw = without_marks(raw);
+            // Most replies are one event, which needs no copy.
+            let mut raw = if raw.len() == self.held.len() {
+                self.line = 0;
+                self.searched = 0;
+                self.held.shrink_to_fit();
+                std::mem::take(&mut self.held)
+            } else {
+                raw.to_vec()
+            };
             if self.after_cr {
                 raw.push(b'\n');
             }

@@ -248,18 +248,19 @@ impl Messages {
 
     fn push(&mut self, mut chunk: Bytes) -> Result<Growth, String> {
         let before = self.bytes.len();
-        match &mut self.decoder {
+        let added = match &mut self.decoder {
             Some(decoder) => {
                 decoder.push_some(
                     &mut chunk,
                     self.bytes_max.saturating_sub(before),
                     &mut self.bytes,
                 )?;
-                self.undecoded = chunk;
+                self.undecoded = std::mem::take(&mut chunk);
+                self.bytes.len() - before
             }
-            None => self.bytes.extend_from_slice(&chunk),
-        }
-        let growth = match (self.bytes.len() - before, &self.decoder) {
+            None => chunk.len(),
+        };
+        let growth = match (added, &self.decoder) {
             (added, Some(_)) if added > WAITING_BYTES_MAX => Growth::Large,
             // No socket yields so much at once. It is a whole message, whose place in the budget passes to this copy.
             (added, None) if added > READ_BYTES_MAX => Growth::Complete,
@@ -267,15 +268,19 @@ impl Messages {
         };
         let fits = match &mut self.splitter {
             Some(splitter) => {
-                let bytes = std::mem::take(&mut self.bytes);
-                let split = splitter.push(&bytes, |event| {
+                let decoded = std::mem::take(&mut self.bytes);
+                let bytes: &[u8] = if decoded.is_empty() { &chunk } else { &decoded };
+                let split = splitter.push(bytes, |event| {
                     if self.events.len() < EVENTS_AT_ONCE_MAX {
                         self.events.push_back(event);
                     }
                 });
                 split.is_ok() && self.events.len() < EVENTS_AT_ONCE_MAX
             }
-            None => self.bytes.len() <= self.bytes_max,
+            None => {
+                self.bytes.extend_from_slice(&chunk);
+                self.bytes.len() <= self.bytes_max
+            }
         };
         fits.then_some(growth).ok_or_else(|| {
             format!(
