@@ -120,7 +120,8 @@ fn roots(step: &mut Comparison<'_>) {
                 roots.as_array_mut().map(Vec::clear).unwrap_or_default()
             });
         }
-        if step.case.is_command {
+        // A session that has listed for several clients was begun without roots.
+        if step.case.is_command || step.way.is_merged() {
             step.both(|transcript| {
                 for entry in &mut transcript.executed {
                     if let Some(roots) = entry.pointer_mut("/session/capabilities/2") {
