@@ -49,8 +49,8 @@ pub struct Inquiry {
 }
 
 impl Inquiry {
-    /// The method and parameters that ask the client's user. The field starts as false, because some
-    /// clients submit a form's defaults by themselves, and Codex would otherwise preselect true.
+    /// The method and parameters that ask the client's user. The field starts as false, because
+    /// some clients submit a form's defaults unasked, and Codex would otherwise preselect true.
     pub fn elicitation(&self) -> Vec<u8> {
         let consent = json!({ "type": "boolean", "title": "Let this call run", "default": false });
         let mut fields = json!({ CONSENT: consent });

@@ -1,5 +1,5 @@
-//! Tells a model that a result has placeholders. The gateway denies a call that writes one back, but
-//! never sees what an agent saves with its client's own editor.
+//! Tells a model that a result has placeholders. The gateway denies a call that writes one back,
+//! but never sees what an agent saves with its client's own editor.
 //!
 //! Claude Code and Codex give their model only the structured content of a result that has some. So
 //! that gets the note too, inside a string, because its schema may forbid another member.
