@@ -173,12 +173,15 @@ policies:
   #result_max: 2MiB
   # Whether the audit trail keeps the arguments of each call: `true`, or a list of paths. Default: `false`.
   #audit_args: true
-  # Tools to which this posture does not apply, at most 1,000. Default: none.
+  # What this posture or these masks do not apply to, at most 1,000. Default: none.
   #except:
     # The name of one server. Required.
     #- server: tickets
-      # The tool's own name, or a pattern with `*`. Required.
+      # The tool's own name, or a pattern with `*`. Default: none.
       #tool: delete_ticket
+    #- server: tickets
+      # In the place of `tool`: a field that is not masked, or `"*"` for the whole server. Default: none.
+      #unmask: preview_token
 
 # Outside decision servers by name (up to 32 of `a-z 0-9 _ -`), for `authorize` in policies; at most 16. Default: none.
 #deciders:

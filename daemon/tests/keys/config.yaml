@@ -35,7 +35,7 @@ documents:
     grants_files: [files/grants.yaml]
     baseline:
       posture: ask
-      except: [{ server: s, tool: delete }]
+      except: [{ server: s, tool: delete }, { server: s, unmask: preview }]
       mask: [{ in: args, find: card, action: deny }]
       result_max: 1MiB
       audit_args: true
