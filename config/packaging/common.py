@@ -100,9 +100,11 @@ class Release:
     # Seconds since 1970. Every packed file has this time, so the same binaries give the same archives.
     time: int
     base_image: str
+    # The URL below which the files of this commit are shown, if they are published.
+    links_to: str | None = None
 
     @staticmethod
-    def of_tree(revision: int | None, base_image: str) -> "Release":
+    def of_tree(revision: int | None, base_image: str, links_to: str | None = None) -> "Release":
         def git(*words: str) -> str:
             return run("git", *words).strip() if (ROOT / ".git").exists() else ""
 
@@ -114,6 +116,7 @@ class Release:
             revision=revision or int(git("rev-list", "--count", "HEAD") or 1),
             time=int(os.environ.get("SOURCE_DATE_EPOCH") or git("log", "-1", "--format=%ct") or time.time()),
             base_image=base_image,
+            links_to=links_to,
         )
 
 

@@ -27,6 +27,7 @@ from .common import (
     host,
     run,
 )
+from .links import package_page
 
 HERE = Path(__file__).parent
 # Files by their paths in a package: where each is, or its bytes.
@@ -94,7 +95,7 @@ def windows_zip(content: Content, release: Release) -> Path:
 
 def write_npm(path: Path, files: Files, fields: Mapping[str, object], release: Release) -> Path:
     manifest = {"name": NAME, "version": release.version, "description": SUMMARY, "license": "Apache-2.0", **fields}
-    about: Files = {"README.md": ROOT / "README.md", "package.json": json.dumps(manifest, indent=2).encode()}
+    about: Files = {"README.md": package_page(release).encode(), "package.json": json.dumps(manifest, indent=2).encode()}
     return write_tar(path, below("package", {**files, **about}), release)
 
 
@@ -147,7 +148,7 @@ def wheel(content: Content, release: Release) -> Path:
         files[f"{name}.data/{place}"] = read(file)
     about = {
         "METADATA": f"Metadata-Version: 2.1\nName: {NAME}\nVersion: {release.version}\nSummary: {SUMMARY}\n"
-        f"License: Apache-2.0\nDescription-Content-Type: text/markdown\n\n{read(ROOT / 'README.md').decode()}",
+        f"License: Apache-2.0\nDescription-Content-Type: text/markdown\n\n{package_page(release)}",
         "WHEEL": f"Wheel-Version: 1.0\nGenerator: config/package\nRoot-Is-Purelib: false\nTag: {tag}\n",
     }
     files |= {f"{name}.dist-info/{path}": text.encode() for path, text in about.items()}

@@ -4,6 +4,7 @@
 """
 
 import json
+import re
 import shutil
 import subprocess
 import sys
@@ -11,12 +12,15 @@ import tarfile
 import tempfile
 import unittest
 import zipfile
+from dataclasses import replace
 from pathlib import Path
 
 from . import bill, build, formats
 from .common import DOCUMENTS, ROOT, TARGETS, Content, Release, sha256
 
 RELEASE = Release(version="1.2.3", commit="", revision=1, time=0, base_image="")
+# The targets of inline links, of links by reference, and of HTML's links and pictures.
+LINK_TARGET = re.compile(r"""(?:\]\(|\]: +|(?:href|src)=["'])([^)"'\s]+)""")
 
 
 class ReleaseTest(unittest.TestCase):
@@ -40,7 +44,7 @@ class ReleaseTest(unittest.TestCase):
         self.assertEqual(done.returncode, status, done.stderr)
         return done.stderr if status else done.stdout
 
-    def pack(self, *names: str, version: str = "1.2.3") -> None:
+    def pack(self, *names: str, version: str = "1.2.3", release: Release = RELEASE) -> None:
         script = self.write("program", f"#!/bin/sh\necho tollgate {version}\n")
         for target in (TARGETS[name] for name in names):
             files = {f"bin/{name}": script for name in target.programs} | {bill.BILL: script, f"{DOCUMENTS}/LICENSE": script}
@@ -48,16 +52,47 @@ class ReleaseTest(unittest.TestCase):
             debug_files = {"bin/tollgate.debug": script} if target.is_linux else {}
             content = Content(target, Path(tempfile.mkdtemp(dir=self.root)), files, debug_files, build.GLIBC)
             wanted = formats.possible(target, [name for name in formats.WRITERS if name != "image"])
-            for path in [formats.WRITERS[name](content, RELEASE) for name in wanted] + formats.companions(content, RELEASE):
+            for path in [formats.WRITERS[name](content, release) for name in wanted] + formats.companions(content, release):
                 shutil.copy(path, self.packages)
             if target.is_linux:
                 # A real image needs buildah and a base image.
-                self.write(f"packages/{formats.stem(content, RELEASE)}.image.tar.gz", "")
+                self.write(f"packages/{formats.stem(content, release)}.image.tar.gz", "")
+
+    def pages(self) -> list[str]:
+        """What npm and PyPI would show for each package."""
+        pages = []
+        for path in self.packages.glob("*.tgz"):
+            with tarfile.open(path) as archive:
+                pages.append(archive.extractfile("package/README.md").read().decode())
+        for path in self.packages.glob("*.whl"):
+            with zipfile.ZipFile(path) as archive:
+                pages.append(archive.read("tollgate_gateway-1.2.3.dist-info/METADATA").decode())
+        self.assertTrue(pages)
+        return pages
+
+    def test_the_pages_of_a_release_link_to_files_of_the_repository(self) -> None:
+        address = "https://files.test/blob/1/"
+        self.pack(*TARGETS, release=replace(RELEASE, links_to=address))
+        self.release("gather", "packages", "--links-to", address)
+        written = LINK_TARGET.findall((ROOT / "README.md").read_text())
+        for page in self.pages():
+            self.assertIn(f"({address}docs/src/dashboard.png?raw=true)", page)
+            for before, after in zip(written, LINK_TARGET.findall(page), strict=True):
+                if "://" not in before:
+                    self.assertTrue(after.startswith(address), after)
+                    path = re.split("[#?]", after.removeprefix(address))[0]
+                    self.assertTrue((ROOT / path).is_file(), after)
+
+    def test_without_an_address_the_pages_keep_only_the_labels_of_relative_links(self) -> None:
+        self.pack("x86_64-linux")
+        for page in self.pages():
+            self.assertEqual([target for target in LINK_TARGET.findall(page) if "://" not in target], [])
+            self.assertIn("under the Apache License 2.0.", page)
 
     def test_the_notes_are_the_section_of_the_version_with_absolute_links(self) -> None:
-        self.write("CHANGELOG.md", "## 1.2.30\nNo.\n## 1.2.3\n\n[a](a.md#b), [c](https://c.test)\n### More\n\n## 1.2.2\nNo.\n")
+        self.write("CHANGELOG.md", "## 1.2.30\nNo.\n## 1.2.3\n\n[`[a]`](a.md#b), [c](https://c.test)\n### More\n\n## 1.2.2\nNo.\n")
         printed = self.release("notes", "--tag", "v1.2.3", "--links-to", "https://files.test")
-        self.assertEqual(printed, "[a](https://files.test/a.md#b), [c](https://c.test)\n### More\n")
+        self.assertEqual(printed, "[`[a]`](https://files.test/a.md#b), [c](https://c.test)\n### More\n")
 
     def test_a_tag_of_another_version_is_rejected(self) -> None:
         self.assertIn("the tag is v1.2.4", self.release("notes", "--tag", "v1.2.4", status=1))
