@@ -23,11 +23,11 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 90
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
       - uses: dtolnay/rust-toolchain@1.95.0
         with:
           components: clippy, rustfmt
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: mamba-org/setup-micromamba@v3
       # Network namespaces need root, and tests that change their user must reach the binary.
       - run: chmod o+x "$HOME"
       - run: sudo env "HOME=$HOME" "PATH=$PATH:$HOME/micromamba-bin" .ci/run
@@ -36,7 +36,7 @@ jobs:
     runs-on: macos-15
     timeout-minutes: 60
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
       - uses: dtolnay/rust-toolchain@1.95.0
       - run: cargo test --workspace
 
@@ -46,7 +46,7 @@ jobs:
     outputs:
       names: ${{ steps.list.outputs.names }}
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
       - id: list
         env:
           PARTS: ${{ inputs.parts }}
@@ -65,11 +65,11 @@ jobs:
     env:
       PART: ${{ matrix.part }}
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
         with:
           # Earlier releases are built from the history.
           fetch-depth: 0
       - uses: dtolnay/rust-toolchain@1.95.0
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: mamba-org/setup-micromamba@v3
       - run: chmod o+x "$HOME"
       - run: sudo env "HOME=$HOME" "PATH=$PATH:$HOME/micromamba-bin" .ci/long "$PART"

@@ -9,6 +9,9 @@ on:
 
 permissions: {}
 
+env:
+  LINKS_TO: ${{ github.server_url }}/${{ github.repository }}/blob/${{ github.sha }}
+
 defaults:
   run:
     shell: bash
@@ -20,20 +23,20 @@ jobs:
     permissions:
       contents: read
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
       - env:
           TAG: ${{ github.ref_type == 'tag' && github.ref_name || '' }}
-        run: config/release notes --tag "$TAG" --links-to "$GITHUB_SERVER_URL/$GITHUB_REPOSITORY/blob/$GITHUB_SHA" >"$RUNNER_TEMP/notes.md"
-      - uses: actions/upload-artifact@v4
+        run: config/release notes --tag "$TAG" --links-to "$LINKS_TO" >"$RUNNER_TEMP/notes.md"
+      - uses: actions/upload-artifact@v7
         with:
           name: notes
           path: ${{ runner.temp }}/notes.md
           if-no-files-found: error
       - uses: dtolnay/rust-toolchain@1.95.0
-      - uses: mamba-org/setup-micromamba@v2
-      - run: sudo env "HOME=$HOME" "PATH=$PATH:$HOME/micromamba-bin" .ci/long advisories
+      - uses: mamba-org/setup-micromamba@v3
+      - run: .ci/long advisories
 
   build:
     needs: check
@@ -50,7 +53,7 @@ jobs:
           - { target: aarch64-macos, runner: macos-15, pgo: --no-pgo }
           - { target: x86_64-windows, runner: ubuntu-24.04, pgo: --no-pgo, apt: advancecomp gcc-mingw-w64-x86-64-win32, cross: x86_64-pc-windows-gnu }
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
         with:
           # The Debian revision is the number of commits.
           fetch-depth: 0
@@ -58,13 +61,13 @@ jobs:
       - uses: dtolnay/rust-toolchain@1.95.0
         with:
           targets: ${{ matrix.cross }}
-      - uses: actions/setup-python@v6
+      - uses: actions/setup-python@v7
         with:
           python-version: "3.11"
       - if: matrix.apt
         run: sudo apt-get update && sudo apt-get install --yes ${{ matrix.apt }}
-      - run: config/package ${{ matrix.target }} ${{ matrix.pgo }}
-      - uses: actions/upload-artifact@v4
+      - run: config/package ${{ matrix.target }} ${{ matrix.pgo }} --links-to "$LINKS_TO"
+      - uses: actions/upload-artifact@v7
         with:
           name: packages-${{ matrix.target }}
           path: target/packages/tollgate*
@@ -87,16 +90,16 @@ jobs:
     steps:
       # The tests' files must have the same line endings on Windows as elsewhere.
       - run: git config --global core.autocrlf false
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
-      - uses: actions/setup-python@v6
+      - uses: actions/setup-python@v7
         with:
           python-version: "3.11"
-      - uses: actions/setup-node@v5
+      - uses: actions/setup-node@v7
         with:
           node-version: 22
-      - uses: actions/download-artifact@v5
+      - uses: actions/download-artifact@v8
         with:
           name: packages-${{ matrix.target }}
           path: target/packages
@@ -109,24 +112,24 @@ jobs:
     permissions:
       contents: read
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
         with:
           # The names of the Debian packages have the number of commits.
           fetch-depth: 0
           persist-credentials: false
-      - uses: actions/download-artifact@v5
+      - uses: actions/download-artifact@v8
         with:
           pattern: packages-*
           merge-multiple: true
           path: target/packages
-      - run: config/release gather target/packages
-      - uses: actions/upload-artifact@v4
+      - run: config/release gather target/packages --links-to "$LINKS_TO"
+      - uses: actions/upload-artifact@v7
         with:
           name: release
           path: target/packages
           if-no-files-found: error
 
-  # Only this job may write, so it runs none of the repository's code.
+  # Only this job may write and sign, so it runs none of the repository's code.
   publish:
     if: github.event_name == 'push'
     needs: gather
@@ -134,14 +137,21 @@ jobs:
     timeout-minutes: 20
     permissions:
       contents: write
+      id-token: write
+      attestations: write
     steps:
-      - uses: actions/download-artifact@v5
+      - uses: actions/download-artifact@v8
         with:
           name: notes
-      - uses: actions/download-artifact@v5
+      - uses: actions/download-artifact@v8
         with:
           name: release
           path: release
+      # In a private repository, this step would fail on every plan but Enterprise Cloud.
+      - if: ${{ !github.event.repository.private }}
+        uses: actions/attest@v4
+        with:
+          subject-path: release/*
       - env:
           GH_TOKEN: ${{ github.token }}
         run: >-
