@@ -121,9 +121,34 @@ fn connections_are_bounded_in_all_whatever_their_source() {
         |stream: &mut TcpStream| call_on(stream, &client).is_some_and(|reply| reply.status == 200);
     let mut held: Vec<_> = (1..=3).map(from).collect();
     assert!(held.iter_mut().all(serves));
+    // The gateway asks for a body once it has begun the request.
+    let request = client.bytes("POST", &[("Expect", "100-continue")], b"{}");
+    for stream in &mut held {
+        stream.write_all(&request[..request.len() - 2]).unwrap();
+        assert_eq!(stream.peek(&mut [0]).unwrap(), 1);
+    }
     assert!(!serves(&mut from(4)));
     held.pop();
     eventually("a place comes free", || serves(&mut from(5)));
+}
+
+#[test]
+fn a_grant_may_have_all_connections_until_another_needs_its_idle_ones() {
+    let upstream = upstream();
+    let tokens = [new_token(), new_token()];
+    let grants = [("a", &tokens[0], "p"), ("b", &tokens[1], "p")];
+    let more = "runtimes: 1\nbounds: { connections: 16 }\n";
+    let gate = Gate::before(&upstream, &allow(), &grants, more);
+    let served = |streams: &[TcpStream], token: &Token| {
+        let client = gate.client("s", token);
+        let replies = streams.iter().filter_map(|stream| call_on(stream, &client));
+        replies.filter(|reply| reply.status == 200).count()
+    };
+    let all = [(); 16].map(|()| open(gate.address));
+    assert_eq!(served(&all, &tokens[0]), 16);
+    let burst = [(); 2].map(|()| open(gate.address));
+    assert_eq!(served(&burst, &tokens[1]), 2);
+    assert_eq!(served(&all, &tokens[0]), 14);
 }
 
 #[test]

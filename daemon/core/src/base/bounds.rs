@@ -26,7 +26,7 @@ pub struct Bounds {
     pub keys_body: usize,
     /// Most elements in a batch.
     pub batch: usize,
-    /// Most open connections of clients. Beyond: the oldest that has shown no grant is closed, or else the new one.
+    /// Most open connections of clients. Beyond: one that has shown no grant or is idle is closed, or else the new one.
     pub connections: usize,
     /// Most open connections of one source address.
     pub connections_source: usize,

@@ -140,7 +140,7 @@ bounds! {
     keys_body: u64 = "262144", "16"..="1048576";
     /// Most elements in a batch. Beyond: 400.
     batch: u64 = "64", "1"..="1024";
-    /// Most open connections of clients. Beyond: the oldest that has shown no grant is closed, or else the new one.
+    /// Most open connections of clients. Beyond: one that has shown no grant or is idle is closed, or else the new one.
     connections: u64 = "4096", "1"..="1048576";
     /// Most open connections of one source address. Beyond: accepted and closed at once.
     connections_source: u64 = "2048", "1"..="1048576";

@@ -46,7 +46,8 @@ enum End {
     /// The client has left, or its reply was cut. The request has its audit line.
     Broken,
     Malformed(Malformed),
-    TimedOut(&'static str),
+    SlowHead,
+    UnreadReply,
 }
 
 struct Client {
@@ -89,7 +90,11 @@ pub async fn serve(
         End::Last => client.close(LINGER_BYTES).await,
         End::Idle => client.close(0).await,
         End::Broken => {}
-        End::TimedOut(why) => return Err(("http_timeout", why.into())),
+        End::SlowHead => {
+            note_refusal(&connection.worker.shared, Bound::HeaderTimeout);
+            return Err(("http_timeout", SLOW_HEAD.into()));
+        }
+        End::UnreadReply => return Err(("http_timeout", UNREAD_REPLY.into())),
         End::Malformed(why) => {
             if matches!(why, Malformed::TooLarge) {
                 note_refusal(&connection.worker.shared, Bound::Head);
@@ -130,9 +135,16 @@ async fn requests(
             keep_alive,
         };
         let client = client.get_mut();
+        let is_short = response.body.is_short();
         let (mut reply, keep_alive) = client.begin_reply(response, to);
         end_of_turn().await;
-        poll_fn(|cx| client.poll_reply(cx, &mut reply)).await?;
+        poll_fn(|cx| {
+            let sent = client.poll_reply(cx, &mut reply);
+            // A short reply holds no permit of its grant, so it counts as sent.
+            connection.busy.set(sent.is_pending() && !is_short);
+            sent
+        })
+        .await?;
         if !keep_alive {
             return Err(End::Last);
         }
@@ -160,11 +172,7 @@ impl Client {
             }
             // The first head must arrive in time from the start: nobody connects without a request.
             let (until, patience, end) = match has_begun || self.io.written() == 0 {
-                true => (
-                    &mut head_until,
-                    self.header_timeout,
-                    End::TimedOut(SLOW_HEAD),
-                ),
+                true => (&mut head_until, self.header_timeout, End::SlowHead),
                 false => (&mut idle_until, self.idle_timeout, End::Idle),
             };
             let until = *until.get_or_insert_with(|| clock::tokio_instant() + patience);
@@ -314,9 +322,7 @@ impl Client {
         let (_, until) = *reply
             .stalled
             .get_or_insert_with(|| (written, clock::tokio_instant() + self.idle_timeout));
-        self.timer
-            .poll(cx, until)
-            .map(|()| End::TimedOut(UNREAD_REPLY))
+        self.timer.poll(cx, until).map(|()| End::UnreadReply)
     }
 }
 

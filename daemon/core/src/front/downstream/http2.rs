@@ -3,10 +3,12 @@
 use super::{
     Failure,
     http::{ClientConnection, route},
+    note_refusal,
     timeout_io::{ActiveRequest, ConnectionActivity, ReplyReader, TimeoutIo},
 };
 use crate::{
     base::{
+        bounds::Bound,
         drain::{Closing, Phase},
         tasks::spawn_local,
     },
@@ -35,7 +37,8 @@ pub async fn serve(
     connection: ClientConnection,
     stream: Box<dyn ByteStream>,
 ) -> Result<(), Failure> {
-    let (connection, activity) = (Rc::new(connection), Rc::<ConnectionActivity>::default());
+    let activity = Rc::new(ConnectionActivity::new(connection.busy.clone()));
+    let connection = Rc::new(connection);
     let shared = &connection.worker.shared;
     let (bounds, mut closing) = (shared.bounds(), Closing::new(&shared.drain));
     let io = TimeoutIo::new(
@@ -66,7 +69,12 @@ pub async fn serve(
         }
     };
     match ended {
-        Err(error) if is_timeout(&error) => Err(("http_timeout", error.to_string())),
+        Err(error) if is_timeout(&error) => {
+            if !activity.has_served() {
+                note_refusal(shared, Bound::HeaderTimeout);
+            }
+            Err(("http_timeout", error.to_string()))
+        }
         // A client that left, or a reply that was cut on purpose, has its audit line already.
         _ => Ok(()),
     }

@@ -1,6 +1,7 @@
 //! Clients: sockets, TLS and timeouts. What they send goes to the gateway; `http1` and `http2` speak HTTP with them.
 
 mod browser;
+mod evictable;
 mod forwarded_for;
 mod http;
 mod http1;
@@ -9,7 +10,6 @@ mod pages;
 mod peer;
 mod proxied;
 mod timeout_io;
-mod unidentified;
 
 pub use peer::accept_peers;
 
@@ -27,6 +27,7 @@ use crate::{
     gateway::{CallerCache, ConnectionInfo, SharedState, Worker},
     net::{http_io::ByteStream, tls::ListenerTls},
 };
+use evictable::{Arrival, BusyFlag, Evictable};
 use http::ClientConnection;
 use ipnet::IpNet;
 use platform::simulated;
@@ -38,7 +39,6 @@ use std::{
 };
 use tokio::net::{TcpListener, TcpStream};
 use tokio_rustls::TlsAcceptor;
-use unidentified::{Arrival, Unidentified};
 
 const LOG: &str = "daemon::downstream";
 
@@ -78,7 +78,7 @@ pub struct Connections {
     max: usize,
     all: Permits,
     sources: PermitsBy<IpAddr>,
-    unidentified: Unidentified,
+    evictable: Evictable,
     /// Sockets that accept connections.
     accepting: Permits,
 }
@@ -100,7 +100,7 @@ impl Connections {
             max,
             all: Permits::default(),
             sources: PermitsBy::default(),
-            unidentified: Unidentified::default(),
+            evictable: Evictable::default(),
             accepting: Permits::default(),
         }
     }
@@ -124,7 +124,7 @@ struct Connected {
 
 impl Drop for Connected {
     fn drop(&mut self) {
-        self.connections.unidentified.remove(self.number);
+        self.connections.evictable.remove(self.number);
         self.shared.metrics.connection_closed();
     }
 }
@@ -248,7 +248,7 @@ fn serve(
     let permit = connections.all.try_take(max).or_else(|| {
         reject(
             shared,
-            connections.unidentified.evict()?,
+            connections.evictable.evict(max)?,
             Bound::Connections,
         );
         // The evicted connection keeps its permit until its worker's next turn.
@@ -258,7 +258,7 @@ fn serve(
         return reject(shared, peer, Bound::Connections);
     };
     shared.metrics.connection_opened();
-    let number = connections.unidentified.next_number();
+    let number = connections.evictable.next_number();
     let connected = Connected {
         _permit: permit,
         number,
@@ -274,6 +274,8 @@ fn serve(
     let (worker, listening) = (worker.clone(), listening.clone());
     let caller = CallerCache::default();
     let is_identified = caller.is_identified.clone();
+    let busy = BusyFlag::default();
+    let own_busy = busy.clone();
     let task = spawn_local(async move {
         let shared = worker.shared.clone();
         match identify(&shared, &mut tcp, info, &listening).await {
@@ -286,7 +288,9 @@ fn serve(
                     shared.bounds().connections_source
                 };
                 match of_source.try_take(most) {
-                    Some(_permit) => connection(worker, tcp, info, listening, caller).await,
+                    Some(_permit) => {
+                        connection(worker, tcp, info, listening, caller, own_busy).await
+                    }
                     None => reject(&shared, info.peer, Bound::ConnectionsSource),
                 }
             }
@@ -297,9 +301,10 @@ fn serve(
     let arrival = Arrival {
         peer,
         is_identified,
+        busy,
         task: task.abort_handle(),
     };
-    connections.unidentified.insert(number, arrival);
+    connections.evictable.insert(number, arrival);
 }
 
 /// Notes a connection that is closed because of a bound.
@@ -350,9 +355,11 @@ async fn connection(
     info: ConnectionInfo,
     listening: Listening,
     caller: CallerCache,
+    busy: BusyFlag,
 ) {
     let shared = worker.shared.clone();
     let mut connection = ClientConnection::new(worker, info, listening.serve, caller);
+    connection.busy = busy;
     connection.trusted_proxies =
         (listening.trusts(info.peer)).then(|| listening.trusted_proxies.clone());
     // What few connections need, or only for a moment, is boxed: an idle connection costs as much as this future is large.
@@ -394,7 +401,7 @@ async fn handshake(
 #[cold]
 fn report(shared: &SharedState, peer: SocketAddr, (reason, detail): Failure) {
     shared.metrics.http_protocol_error();
-    if detail.contains(SLOW_HEAD) || reason == "tls_timeout" {
+    if reason == "tls_timeout" {
         note_refusal(shared, Bound::HeaderTimeout);
     }
     // Anybody can cause these: the log has as many as the audit trail.

@@ -1,6 +1,6 @@
 //! The pace of an HTTP/2 connection: its first request must come in time, an idle connection ends, a reply must be read.
 
-use super::{SLOW_HEAD, UNREAD_REPLY};
+use super::{SLOW_HEAD, UNREAD_REPLY, evictable::BusyFlag};
 use crate::base::{clock, timer::DeadlineTimer};
 use std::{
     cell::{Cell, RefCell},
@@ -20,6 +20,7 @@ use tokio::{
 /// The requests that a connection is serving, or since when it serves none.
 pub struct ConnectionActivity {
     open: Cell<usize>,
+    busy: BusyFlag,
     idle_since: Cell<Instant>,
     has_served: Cell<bool>,
     /// HTTP/2 replies that wait for their client to read, by number, and since when.
@@ -29,14 +30,17 @@ pub struct ConnectionActivity {
 }
 
 impl ConnectionActivity {
+    pub fn has_served(&self) -> bool {
+        self.has_served.get()
+    }
+
     pub fn is_last(&self) -> bool {
         self.last.get()
     }
-}
 
-impl Default for ConnectionActivity {
-    fn default() -> Self {
+    pub fn new(busy: BusyFlag) -> Self {
         Self {
+            busy,
             open: Cell::new(0),
             idle_since: Cell::new(clock::tokio_instant()),
             has_served: Cell::new(false),
@@ -107,6 +111,7 @@ impl Drop for ActiveRequest {
         let open = self.0.open.get().saturating_sub(1);
         self.0.open.set(open);
         if open == 0 {
+            self.0.busy.set(false);
             // The alarm of a busy connection goes on: when it goes off, this is what it finds.
             self.0.idle_since.set(clock::tokio_instant());
         }
@@ -240,7 +245,15 @@ mod tests {
 
     fn connection(head: Duration, idle: Duration) -> (DuplexStream, TimeoutIo<DuplexStream>) {
         let (client, ours) = duplex(1024);
-        (client, TimeoutIo::new(ours, Rc::default(), head, idle))
+        (
+            client,
+            TimeoutIo::new(
+                ours,
+                Rc::new(ConnectionActivity::new(BusyFlag::default())),
+                head,
+                idle,
+            ),
+        )
     }
 
     /// What reading more gives, `None` where it waits for the client.
