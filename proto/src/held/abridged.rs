@@ -18,6 +18,10 @@ pub(super) enum Cut {
     /// Masks have yet to search it, and would not recognise half of a secret.
     BetweenWords,
     Anywhere,
+    /// A text stays whole, even beyond the room. Only lists and objects are shortened.
+    Nowhere,
+    /// Only the length of a long text is kept.
+    AtStart,
 }
 
 /// A member of an object, or an element of a list.
@@ -104,12 +108,7 @@ fn joined(
 
 /// The beginning of a text and its length, as a JSON string.
 fn beginning(text: &str, room: usize, cut: Cut) -> String {
-    // A text that is cut for the second time keeps its first length.
-    let noted = text
-        .strip_suffix(" bytes)")
-        .and_then(|rest| rest.rsplit_once("… ("));
-    let noted = noted.and_then(|(_, length)| length.parse::<usize>().ok());
-    let note = format!("… ({} bytes)", text.len().max(noted.unwrap_or(0)));
+    let note = format!("… ({} bytes)", text.len());
     let mut used = note.len() + 2;
     let end = text.find(|c: char| {
         used += match c {
@@ -119,13 +118,15 @@ fn beginning(text: &str, room: usize, cut: Cut) -> String {
         };
         used > room
     });
-    let Some(mut end) = end else {
-        return serde_json::Value::from(text).to_string();
+    let end = match (end, cut) {
+        (None, _) | (_, Cut::Nowhere) => return serde_json::Value::from(text).to_string(),
+        (Some(end), Cut::BetweenWords) => {
+            let words = text[..end].trim_end_matches(|c: char| c.is_ascii_graphic() && c != ',');
+            words.len().max(end.saturating_sub(SECRET_BYTES_MAX))
+        }
+        (Some(end), Cut::Anywhere) => end,
+        (Some(_), Cut::AtStart) => 0,
     };
-    if cut == Cut::BetweenWords {
-        let words = text[..end].trim_end_matches(|c: char| c.is_ascii_graphic() && c != ',');
-        end = words.len().max(end.saturating_sub(SECRET_BYTES_MAX));
-    }
     serde_json::Value::from(format!("{}{note}", &text[..end])).to_string()
 }
 
@@ -147,7 +148,7 @@ mod tests {
         ] {
             let json = json!({ "large": large, "to": "eve" }).to_string();
             for room in (VALUE_BYTES_MIN..3_000).step_by(97) {
-                for cut in [Cut::BetweenWords, Cut::Anywhere] {
+                for cut in [Cut::BetweenWords, Cut::Anywhere, Cut::AtStart] {
                     let kept = abridged(Value::new(json.as_bytes()), room, cut);
                     assert!(kept.len() <= room && kept.contains('…'), "{room}: {kept}");
                     let kept: serde_json::Value = serde_json::from_str(&kept).unwrap();

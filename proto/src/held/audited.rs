@@ -17,8 +17,8 @@ pub const AUDITED_BYTES_MAX: usize = 4 << 10;
 const TOO_LARGE: &str = "\"(too many values)\"";
 
 /// Arguments whose values are masked whatever they look like.
-const SECRET_FIELDS: &str =
-    "*password *passwd *passphrase *secret *apikey *privatekey *accesstoken token authorization";
+const SECRET_FIELDS: &str = "*password *passwd *passphrase *secret *apikey *privatekey *accesstoken token authorization \
+     *passwords *passphrases *secrets *apikeys *privatekeys *accesstokens tokens";
 
 /// The masks are those for results, which also read the files that an argument contains.
 static SECRETS: LazyLock<Arc<Mask>> = LazyLock::new(|| {
@@ -33,6 +33,30 @@ static SECRETS: LazyLock<Arc<Mask>> = LazyLock::new(|| {
         except_fields: Vec::new(),
     })
 });
+
+/// What `audit_args` changes in the record of a call.
+#[derive(Clone, Debug)]
+pub struct RecordedArguments {
+    /// See [`audited_arguments`].
+    pub json: String,
+    /// See [`has_secret_name`].
+    pub has_secret_name: bool,
+}
+
+impl RecordedArguments {
+    /// `None`: the policy does not ask for them.
+    pub fn of(
+        policy: &Policy,
+        target: Target<'_>,
+        arguments: &[u8],
+        credentials: &[Box<str>],
+    ) -> Option<Self> {
+        Some(Self {
+            json: audited_arguments(policy, target, Some(arguments), credentials)?,
+            has_secret_name: has_secret_name(policy, arguments, credentials),
+        })
+    }
+}
 
 /// JSON text, if the policy asks for it. It has no secret, nothing that one of the call's masks
 /// finds, and nothing that a rule hides. `credentials` are those that the server was given.
@@ -70,16 +94,18 @@ pub fn audited_arguments(
     let masks = Vec::from_iter(own.chain([SECRETS.clone()]));
     let selected = only.map(|paths| selected(arguments, &paths));
     let arguments = Value::new(selected.as_deref().unwrap_or(arguments));
-    // The masks see far more than is kept, so they find a secret that the last cut divides.
-    let searched = abridged(arguments, SEARCHED_BYTES_MAX, Cut::BetweenWords);
-    let masked = shown(Some(searched.as_bytes()), &hide).and_then(|json| {
-        let json = without_labelled_secrets(json);
+    let mask = |cut: Cut| {
+        let searched = abridged(arguments, SEARCHED_BYTES_MAX, cut);
+        let json = without_labelled_secrets(shown(Some(searched.as_bytes()), &hide)?);
         let masked = policy.masker(&masks, credentials).value(json.as_bytes());
         masked
             .ok()?
             .bytes
             .map_or(Some(json), |bytes| String::from_utf8(bytes).ok())
-    });
+    };
+    // Only the end of a text may reveal that its beginning is secret. So a text is searched whole,
+    // and if the masks cannot do that, nothing of it is kept.
+    let masked = mask(Cut::Nowhere).or_else(|| mask(Cut::AtStart));
     let fitting = masked.map(|json| {
         abridged(
             Value::new(json.as_bytes()),

@@ -7,8 +7,12 @@ use serde_json::Value;
 use std::sync::LazyLock;
 
 const HIDDEN: &str = "(hidden)";
-/// Larger arguments are not searched whole, since the thread serves no other call meanwhile.
+/// Larger arguments are abridged before they are searched.
 pub(super) const SEARCHED_BYTES_MAX: usize = 64 << 10;
+/// Most levels of quotes in a command, and most bytes between a program and its option. Both keep
+/// the time linear.
+const QUOTE_LEVELS_MAX: u8 = 8;
+const OPTIONS_BYTES_MAX: usize = 512;
 /// A longer text is no label.
 const LABEL_BYTES_MAX: usize = 80;
 /// The members that say what a form's field or a setting is, and those that have its content.
@@ -144,7 +148,10 @@ fn hide_within(value: &mut Value) -> bool {
             has_hidden |= is_secret && hide(element) || hide_within(element);
             before = own;
         }
-    } else if let Some(line) = value.as_str().and_then(without_secret_options) {
+    } else if let Some(line) = value
+        .as_str()
+        .and_then(|line| without_secret_options(line, 0))
+    {
         *value = line.into();
         has_hidden = true;
     }
@@ -159,11 +166,13 @@ fn is_secret_after(before: &str, word: &str) -> bool {
 
 /// Whether a word has the ids of a user and a group, as in `docker run -u 0:0`.
 fn is_container_user(line_before: &str, word: &str) -> bool {
+    let start =
+        line_before.floor_char_boundary(line_before.len().saturating_sub(OPTIONS_BYTES_MAX));
     word.contains(':')
         && word.split(':').all(|id| id.parse::<u16>().is_ok())
         && ["docker ", "podman "]
             .iter()
-            .any(|program| line_before.contains(program))
+            .any(|program| line_before[start..].contains(program))
 }
 
 /// A command line without the variables that it sets to secrets. The masks would take such a line
@@ -187,7 +196,7 @@ fn without_secret_variables(line: &str) -> Option<String> {
 }
 
 /// A command line without the secrets among its options, if it has any.
-fn without_secret_options(line: &str) -> Option<String> {
+fn without_secret_options(line: &str, quote_level: u8) -> Option<String> {
     let mut kept = String::new();
     let mut copied = 0;
     let mut before = "";
@@ -231,7 +240,8 @@ fn without_secret_options(line: &str) -> Option<String> {
             kept.extend([&line[copied..word.start() + shown], HIDDEN]);
             copied = word.end();
         } else if let [b'"', .., b'"'] | [b'\'', .., b'\''] = own.as_bytes()
-            && let Some(inner) = without_secret_options(&own[1..own.len() - 1])
+            && quote_level < QUOTE_LEVELS_MAX
+            && let Some(inner) = without_secret_options(&own[1..own.len() - 1], quote_level + 1)
         {
             kept.extend([&line[copied..=word.start()], &inner]);
             copied = word.end() - 1;
@@ -293,5 +303,11 @@ mod tests {
         ] {
             assert_eq!(without_labelled_secrets(json.into()), json);
         }
+    }
+
+    #[test]
+    fn a_run_of_quotes_does_not_exhaust_the_stack() {
+        let json = format!("[\"{}\"]", "'".repeat(60_000));
+        assert_eq!(without_labelled_secrets(json.clone()), json);
     }
 }

@@ -27,9 +27,9 @@ mod notice;
 mod progress;
 mod summary;
 
-pub use audited::{AUDITED_BYTES_MAX, audited_arguments, has_secret_name};
+pub use audited::{AUDITED_BYTES_MAX, RecordedArguments, audited_arguments, has_secret_name};
 pub use call::{Clearance, Hashes, HeldCall, Need, Origin, Setting, Standing};
 pub use inquiry::{DoubtedTool, Inquiry};
 pub use notice::Notice;
 pub use progress::{ForwardedCall, Progress, Seal, WrongState};
-pub use summary::{headline, summary};
+pub use summary::{headline, summary, summary_with_mark};

@@ -114,6 +114,28 @@ fn no_policy_lifts_the_baseline() {
     assert!(done(&world.gate, "audit --denied").contains("because it deletes"));
 }
 
+#[test]
+fn the_record_of_a_large_call_is_masked_whole_and_has_the_arguments_that_were_set() {
+    let server = played(true, |asked| asked.text("done"));
+    let token = new_token();
+    let tools = json!({ "echo": { "audit_args": true, "set": { "args.to": "ana" } } });
+    let servers = json!({ "s": server.entry() });
+    let gate = Gate::start(&calls::config(&servers, &tools, &[&token]));
+    let secret = "x7Kq2Lm9Zt4Vw8Jb";
+    let text = format!(
+        "try {secret}\n{}\nAPI_KEY={secret}\n",
+        "word ".repeat(28_000)
+    );
+    gate.client("s", &token)
+        .call("echo", json!({ "text": text }));
+    let line = &gate.audit(1, |line| line["tool"] == "echo")[0];
+    let kept = line["arguments"].as_str().unwrap();
+    assert!(
+        kept.contains("try [masked") && kept.contains("ana"),
+        "{kept:.99}"
+    );
+}
+
 /// A server with the tool `labels`, and the methods that it is asked for. Without a list it fails.
 fn labels(has_list: bool) -> (Played, Arc<Mutex<Vec<String>>>) {
     let methods = Arc::<Mutex<Vec<String>>>::default();

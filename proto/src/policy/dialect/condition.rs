@@ -146,6 +146,10 @@ pub(super) fn argument(
         let message = "a space or a comma is a part of this key: a condition has one path; write args[\"…\"] if it is meant";
         diagnostics.warning(path.at, pointer.as_str(), message);
     }
+    if !path.contains("[\"") && path.replace("[*]", "").contains('*') {
+        let message = "`*` is a part of this key, and no wildcard: name each argument, or write [*] for the elements of a list";
+        diagnostics.warning(path.at, pointer.as_str(), message);
+    }
     Path::parse(path)
         .map_err(|why| diagnostics.error(path.at, pointer, why))
         .ok()

@@ -310,3 +310,49 @@ fn a_large_call_keeps_its_short_values_and_the_beginnings_of_the_long_ones() {
         assert!(proto::held::summary(&kept, 80).contains("src/main.rs"));
     }
 }
+
+#[test]
+fn the_end_of_a_long_value_masks_its_beginning() {
+    let secret = "x7Kq2Lm9Zt4Vw8Jb";
+    let text = format!(
+        "try {secret}\n{}\nAPI_KEY={secret}\n",
+        "word ".repeat(16_000)
+    );
+    let kept = audited(&json!({ "audit_args": true }), &json!({ "text": text })).unwrap();
+    assert!(
+        kept.contains("try [masked") && !kept.contains(secret),
+        "{kept}"
+    );
+}
+
+#[test]
+fn a_text_that_is_too_large_to_search_leaves_its_length_and_the_short_values() {
+    // Each of these characters is spelled out in eight bytes.
+    let arguments = json!({ "text": "\u{7f}".repeat(3_200_000), "to": "eve" });
+    let kept = audited(&json!({ "audit_args": true }), &arguments).unwrap();
+    assert_eq!(kept, r#"{"text":"… (3200000 bytes)","to":"eve"}"#);
+}
+
+#[test]
+fn a_collection_of_secrets_is_masked_in_any_shape() {
+    for name in ["passwords", "api_keys", "clientSecrets", "tokens"] {
+        for value in [json!(["sesame", 1, null]), json!({ "bob": "sesame" })] {
+            let arguments = json!({ name: value, "max_tokens": 5 });
+            let kept = audited(&json!({ "audit_args": true }), &arguments).unwrap();
+            assert!(!kept.contains("sesame") && kept.contains(":5"), "{kept}");
+        }
+    }
+}
+
+#[test]
+fn a_star_in_a_key_of_a_path_draws_a_warning() {
+    for (path, warnings) in [("args.*", 1), ("args.a[*]", 0), ("args[\"*\"]", 0)] {
+        let policy =
+            json!({ "version": "1", "default": "allow", "all_tools": { "audit_args": [path] } });
+        let remarks = policy::load(&policy.to_string()).unwrap().remarks;
+        assert_eq!(
+            format!("{remarks:?}").matches("no wildcard").count(),
+            warnings
+        );
+    }
+}

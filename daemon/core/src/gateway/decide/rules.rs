@@ -15,7 +15,7 @@ use crate::{
 };
 use proto::{
     admit::{self, Subject},
-    held::{audited_arguments, has_secret_name},
+    held::RecordedArguments,
     mcp::DefinitionKind,
     policy::{
         CallerFacts, Code, Denial, NamedTool, Policy, Target, TargetKind, Verdict, contradiction,
@@ -42,16 +42,14 @@ impl<'a> Checks<'a> {
             && policy.uses.audits_arguments
             && verdict.is_ok()
             && let Some(target) = subject.target()
+            && let Some(arguments) = self.message.arguments
         {
             let credentials = &self.binding.server.rules.credentials;
-            let arguments = audited_arguments(policy, target, self.message.arguments, credentials);
-            if arguments.is_some() {
-                recorder.notes().arguments = arguments;
-                if self
-                    .message
-                    .arguments
-                    .is_some_and(|json| has_secret_name(policy, json, credentials))
-                {
+            let recorded = (self.prepared.and_then(|prepared| prepared.recorded.clone()))
+                .or_else(|| RecordedArguments::of(policy, target, arguments, credentials));
+            if let Some(recorded) = recorded {
+                recorder.notes().arguments = Some(recorded.json);
+                if recorded.has_secret_name {
                     recorder.forget_argument_keys();
                 }
             }
