@@ -301,7 +301,9 @@ fn run(
 ) -> Option<Range<usize>> {
     let end_within = |bytes_max: usize| {
         let near = &text[..text.len().min(start + bytes_max)];
-        let end = (start..near.len()).find(|at| !belongs(*at));
+        // With its line breaks escaped, a whole file would be one run, and be read for each line.
+        let is_escape = |at: usize| matches!(near[at..], [b'\\', b'n' | b'r' | b't' | b'"', ..]);
+        let end = (start..near.len()).find(|at| !belongs(*at) || is_escape(*at));
         before_escape(near, start..end.unwrap_or(near.len()))
     };
     is_secret(text.get(start..end_within(JUDGED_BYTES))?, kind)
@@ -442,4 +444,19 @@ fn cookie_values(text: &[u8], start: usize) -> Option<Range<usize>> {
         at = end + 2;
     }
     all
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_lines_behind_an_escaped_line_break_are_not_read() {
+        let text = r"x7Kq2Lm9Zt4Vw8Jb\nAPI_KEY=".repeat(9);
+        let value = run(text.as_bytes(), 0, SecretName::Credential, |at| {
+            assert!(at <= 16);
+            true
+        });
+        assert_eq!(value, Some(0..16));
+    }
 }
