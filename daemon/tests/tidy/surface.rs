@@ -249,6 +249,8 @@ fn audit_lines() -> Vec<u8> {
         consent: Some("approved"),
         client: Some("c".into()),
         project: Some("p".into()),
+        is_resource_shortened: true,
+        counters: Vec::new(),
     };
     let record = Record {
         notes: Some(Box::new(notes)),

@@ -96,13 +96,9 @@ impl Record {
 
     /// The same with the names of these limits, for a trail that no gateway can explain.
     pub fn write_line_naming(&self, limits: &[Arc<Limit>], out: &mut Vec<u8>) {
-        self.write_line(out);
-        if !limits.is_empty() {
-            out.truncate(out.len() - END.len());
-            out.extend_from_slice(b",\"counters\":");
-            json::list(out, limits, |limit, out| counter(limit, out));
-            out.extend_from_slice(END);
-        }
+        let mut named = self.clone();
+        named.notes.get_or_insert_default().counters = limits.to_vec();
+        named.write_line(out);
     }
 }
 
@@ -110,6 +106,13 @@ impl RuleNotes {
     #[cold]
     fn write_fields(&self, out: &mut Vec<u8>) {
         field!(out, "resource", if self.resource.as_deref().map(Cow::Borrowed));
+        if self.is_resource_shortened {
+            out.extend_from_slice(b",\"resource_shortened\":true");
+        }
+        if !self.counters.is_empty() {
+            out.extend_from_slice(b",\"counters\":");
+            json::list(out, &self.counters, |limit, out| counter(limit, out));
+        }
         field!(out, "prompt", if self.prompt.as_deref().map(text));
         field!(out, "arguments", if self.arguments.as_deref().map(Cow::Borrowed));
         field!(out, "reason", if self.reason.as_deref().map(text));

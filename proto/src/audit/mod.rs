@@ -7,7 +7,7 @@ mod line;
 use crate::{
     approval::ApprovalId,
     id::{GrantId, NodeId, RequestId, ServerName},
-    limit::Settled,
+    limit::{Limit, Settled},
     mask::FindCounts,
     mcp::Era,
     scan::Value,
@@ -91,6 +91,8 @@ pub struct Record {
 pub struct RuleNotes {
     /// The URI that was read, without its user, query and fragment, which may contain secrets.
     pub resource: Option<String>,
+    /// The URI had more than `resource` shows.
+    pub is_resource_shortened: bool,
     pub prompt: Option<String>,
     /// What masks have found in the arguments, and in the server's messages.
     pub found_in_args: FindCounts,
@@ -117,17 +119,20 @@ pub struct RuleNotes {
     /// The client that a grant names or that has started a protected server, and the latter's project.
     pub client: Option<String>,
     pub project: Option<String>,
+    /// The charged limits whose names and scales the line has.
+    pub counters: Vec<Arc<Limit>>,
 }
 
 impl RuleNotes {
-    pub fn note_resource(&mut self, uri: &str) {
-        let uri = uri.split(['?', '#']).next().unwrap_or_default();
+    pub fn note_resource(&mut self, whole: &str) {
+        let uri = whole.split(['?', '#']).next().unwrap_or_default();
         let without_user = uri.split_once("://").and_then(|(scheme, rest)| {
             let authority = rest.split('/').next()?;
             Some(format!("{scheme}://{}", &rest[authority.rfind('@')? + 1..]))
         });
         self.resource =
             Some(bounded(without_user.as_deref().unwrap_or(uri), TEXT_BYTES).into_owned());
+        self.is_resource_shortened = self.resource.as_deref() != Some(whole);
     }
 }
 

@@ -9,7 +9,8 @@ use jiff::{Timestamp, tz::TimeZone};
 use proto::{
     admin::{
         Unheard,
-        trail::{Amount, AuditPage, SEARCH_GOES_ON, Usage},
+        sentences::is_search_unfinished,
+        trail::{Amount, AuditPage, Usage},
     },
     printable,
     time::span,
@@ -101,7 +102,10 @@ impl Output {
 
     /// Says each thing once.
     pub(super) fn remark(&mut self, text: String) {
-        if text != SEARCH_GOES_ON && self.said.len() < REMARKS_MAX && !self.said.contains(&text) {
+        if !is_search_unfinished(&text)
+            && self.said.len() < REMARKS_MAX
+            && !self.said.contains(&text)
+        {
             let _ = writeln!(io::stderr(), "tollgate: {}", printable::line(&text));
             self.said.insert(text);
         }
@@ -273,8 +277,8 @@ impl Output {
         self.remarks(&usage.unheard, &usage.remarks);
         let mut amounts = usage.rows.iter().flat_map(|row| &row.amounts);
         if amounts.any(|amount| amount.counter.is_none()) {
-            let why = "only a gateway that still has a limit knows its name; the amount of another one is shown beside its hash, \
-                       and in millionths if it counts fractions";
+            let why = "a limit that neither the records nor a gateway can name is shown by its hash; \
+                       if it counted fractions under an earlier release, its amount is in millionths";
             self.remark(why.into());
         }
         let heading = by

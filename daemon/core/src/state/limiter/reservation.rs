@@ -117,6 +117,16 @@ impl Reservation {
         self.held.is_empty()
     }
 
+    /// The limits of a gateway from which it has units.
+    pub fn limits(&self) -> impl Iterator<Item = &Arc<Limit>> {
+        self.held.iter().filter_map(|held| match held {
+            HeldCharge::Units { counter, .. } | HeldCharge::Outage { counter, .. } => {
+                Some(&counter.limit)
+            }
+            HeldCharge::Permit(_) | HeldCharge::ProcessPermit(_) | HeldCharge::Stored(_) => None,
+        })
+    }
+
     /// Settles every charge exactly once and returns the results in the order of the caller's list. In-flight permits
     /// are released and not listed. The clock is read only for refunds.
     pub fn settle(self, outcome: Outcome, now: impl Fn() -> Now) -> SmallVec<[Charged; 4]> {

@@ -8,7 +8,7 @@ use crate::{
 };
 use proto::{
     audit::LimitLine,
-    limit::{Outcome, Settled},
+    limit::{Outcome, Scale, Settled},
 };
 
 impl Recorder {
@@ -35,6 +35,13 @@ impl Recorder {
         let Some(reservation) = self.reservation.take() else {
             return;
         };
+        // Without its limit, an amount in millionths would be read as a whole number.
+        for limit in reservation
+            .limits()
+            .filter(|limit| limit.scale == Scale::Micro)
+        {
+            self.notes().counters.push(limit.clone());
+        }
         let lines = reservation.settle(outcome, clock::now);
         if lines.iter().any(|line| line.settled == Settled::Refunded) {
             self.caller.metrics.refunded();
