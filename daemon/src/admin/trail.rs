@@ -91,7 +91,7 @@ pub(super) async fn find(
         &mut page.unheard,
         &mut page.remarks,
     );
-    page.is_partial |= !page.unheard.is_empty();
+    page.is_partial |= !page.unheard.is_empty() || page.damaged > 0;
     Ok(page)
 }
 
@@ -213,7 +213,7 @@ fn name_departed(
     }
 }
 
-/// Lines know a limit by its hash alone.
+/// Most lines know a limit by its hash alone.
 fn name_amounts(usage: &mut Usage, limits: &Limits) {
     for amount in usage.rows.iter_mut().flat_map(|row| &mut row.amounts) {
         let identity = u128::from_str_radix(&amount.identity, 16).ok();

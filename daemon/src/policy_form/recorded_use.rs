@@ -7,7 +7,10 @@ mod document;
 
 use super::PolicySection;
 use proto::{
-    admin::trail::{AuditLine, AuditPage, GetAudit, LINES_MAX, SEARCH_GOES_ON},
+    admin::{
+        sentences::is_search_unfinished,
+        trail::{AuditLine, AuditPage, GetAudit, LINES_MAX},
+    },
     time::{parse_rfc3339, rfc3339},
 };
 use serde_json::Value;
@@ -20,8 +23,8 @@ use std::{
 const WINDOWS: [(&str, u64); 2] = [("minute", 60_000), ("day", 86_400_000)];
 /// Most tools, most resources and most prompts of a draft.
 const NAMES_MAX: usize = 500;
-/// Longest name or URI that the trail has whole, bytes.
-const NAME_BYTES_MAX: usize = 256;
+/// The trail puts this between the beginning of a long name and its hash.
+const CUT_MARK: &str = "…#";
 /// Most windows that are counted at once.
 const OPEN_WINDOWS_MAX: usize = 200_000;
 /// Most remarks about missing records.
@@ -42,6 +45,7 @@ pub struct RecordedUse {
     hasher: RandomState,
     /// What the counts lack, as sentences.
     gaps: BTreeSet<String>,
+    is_incomplete: bool,
 }
 
 /// The forwarded calls of one tool, resource or prompt.
@@ -61,6 +65,9 @@ pub struct DraftFromUse {
     pub document: String,
     /// What the draft may lack, and why. The document has these as comments too.
     pub gaps: Vec<String>,
+    /// It may deny calls that were made in the span. A trail that is only younger than the span
+    /// lacks none.
+    pub is_incomplete: bool,
 }
 
 impl RecordedUse {
@@ -74,6 +81,7 @@ impl RecordedUse {
             open_windows: BTreeMap::new(),
             hasher: RandomState::new(),
             gaps: BTreeSet::new(),
+            is_incomplete: false,
         }
     }
 
@@ -121,12 +129,15 @@ impl RecordedUse {
         {
             return;
         }
-        let Some(name) = name.filter(|name| name.len() <= NAME_BYTES_MAX) else {
+        let Some(name) = name.filter(|name| !name.contains(CUT_MARK)) else {
             return self.note_gap(format!(
                 "some {} are left out, because their records lack the whole name",
                 section.key()
             ));
         };
+        if line.rest.contains_key("resource_shortened") {
+            self.note_gap(format!("{name} was read with a user, a query or a fragment, which records lack: write a pattern with `*` for it"));
+        }
         let names = self.names.entry(section).or_default();
         if names.len() == NAMES_MAX && !names.contains_key(name) {
             return self.note_gap(format!("only the {NAMES_MAX} {} that were used last are counted: write patterns for the others", section.key()));
@@ -156,6 +167,7 @@ impl RecordedUse {
     }
 
     fn note_gaps(&mut self, page: &AuditPage) {
+        self.is_incomplete |= page.is_partial;
         for unheard in &page.unheard {
             self.note_gap(format!(
                 "the records of {} are missing: {}",
@@ -172,7 +184,7 @@ impl RecordedUse {
                 Some(oldest) => format!("no record before {oldest}"),
                 None => "no records".to_owned(),
             };
-            self.note_gap(format!(
+            self.remark(format!(
                 "the trail does not cover the span: node {} has {has}",
                 reach.node
             ));
@@ -180,13 +192,18 @@ impl RecordedUse {
         for remark in page
             .remarks
             .iter()
-            .filter(|remark| *remark != SEARCH_GOES_ON)
+            .filter(|remark| !is_search_unfinished(remark))
         {
-            self.note_gap(remark.clone());
+            self.remark(remark.clone());
         }
     }
 
     fn note_gap(&mut self, sentence: String) {
+        self.is_incomplete = true;
+        self.remark(sentence);
+    }
+
+    fn remark(&mut self, sentence: String) {
         if self.gaps.len() < GAPS_MAX {
             self.gaps.insert(sentence);
         }

@@ -102,6 +102,21 @@ fn an_agent_cannot_write_rules_into_a_draft() {
     );
     assert!(draft.document.chars().all(|c| c == '\n' || !c.is_control()));
     assert!(draft.gaps.concat().contains("tools with unusual names"));
+    assert!(draft.is_incomplete);
+}
+
+#[test]
+fn a_draft_has_every_whole_name_that_a_policy_can_have() {
+    let names = ["Get Weather", "größe", "what's", "搜索"];
+    let mut lines = Vec::from(names.map(|tool| line(0, json!({ "tool": tool }))));
+    assert!(!recorded(&lines).draft().unwrap().is_incomplete);
+    lines.push(line(
+        0,
+        json!({ "tool": proto::audit::bounded_tool(&"a".repeat(129)) }),
+    ));
+    let draft = recorded(&lines).draft().unwrap();
+    assert_eq!(Vec::from_iter(read(&draft.document).names()), names);
+    assert!(draft.is_incomplete);
 }
 
 #[test]
@@ -208,6 +223,14 @@ fn a_draft_allows_what_a_gateway_has_recorded_and_nothing_else() {
     assert_eq!(
         ["used", "wipe", "other"].map(|tool| joined.row(tool).action),
         [Action::Limit, Action::Hide, Action::Deny]
+    );
+
+    client.modern("resources/read", json!({ "uri": "db://rows?page=2" }));
+    gate.audit(1, |line| line["resource"] == "db://rows");
+    let output = draft(&["7d", "s"]);
+    assert!(
+        output.status.code() == Some(1) && told(&output).contains("db://rows was read with"),
+        "{output:?}"
     );
 
     put(&gate, &document);

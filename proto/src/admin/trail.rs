@@ -66,7 +66,7 @@ pub struct AuditPage {
     pub more: bool,
     /// Lines that are no records, and were left out.
     pub damaged: u64,
-    /// Whether a node was not heard, or a file could not be read.
+    /// Whether records are missing or damaged.
     pub is_partial: bool,
     /// The nodes that were heard.
     pub reach: Vec<Reach>,
@@ -213,7 +213,7 @@ pub struct Usage {
     pub more: bool,
     /// Lines that are no records, and were left out.
     pub damaged: u64,
-    /// Whether a node was not heard, a file could not be read, or there were too many rows.
+    /// Whether records are missing or damaged, or there were too many rows.
     pub is_partial: bool,
 }
 

@@ -125,6 +125,7 @@ impl Audit {
     /// Opens the sink and starts its writer. Errors: the sink cannot be opened, or the thread cannot be started.
     pub fn start(settings: AuditSettings, data_dir: Option<&Path>) -> anyhow::Result<Self> {
         let mut out = sink::open(settings.sink.clone(), now_ms())?;
+        let has_run = data_dir.is_some_and(|directory| directory.join(moved::FILE).exists());
         let earlier_sink = data_dir.and_then(|directory| {
             let noted = moved::EarlierSink::note(directory, &settings.sink, now_ms());
             noted.inspect_err(|error| tracing::warn!(target: LOG, %error, "audit: a change of its sink cannot be noted for readers")).ok()?
@@ -132,7 +133,7 @@ impl Audit {
         let source = match settings.sink {
             AuditSink::File(file) => Source::Growing(file.path),
             AuditSink::Stdout | AuditSink::Syslog(_) => {
-                let recent = Arc::<Recent>::default();
+                let recent = Arc::new(Recent::new(has_run.then(now_ms)));
                 let source = Source::Memory(recent.clone());
                 out = Box::new(Remembering { out, recent });
                 source

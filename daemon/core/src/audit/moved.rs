@@ -4,6 +4,8 @@ use crate::base::{settings::AuditSink, state_file::StateFile};
 use serde::{Deserialize, Serialize};
 use std::{io, path::Path};
 
+/// Every start leaves this file in the data directory.
+pub(super) const FILE: &str = "audit-sink.json";
 const VERSION: u32 = 1;
 
 /// The sink before the present one.
@@ -26,7 +28,7 @@ impl EarlierSink {
     /// Notes the sink of this start, and returns the one before it.
     pub(super) fn note(data_dir: &Path, sink: &AuditSink, now_ms: u64) -> io::Result<Option<Self>> {
         let file = StateFile {
-            path: data_dir.join("audit-sink.json"),
+            path: data_dir.join(FILE),
             version_max: VERSION,
             bytes_max: 64 << 10,
             without_it: "to forget where earlier records are",

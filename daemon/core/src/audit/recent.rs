@@ -5,7 +5,10 @@ use crate::lock;
 use std::{
     collections::VecDeque,
     io,
-    sync::{Arc, Mutex},
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
 };
 
 /// Together 4 MiB: about 8,000 records.
@@ -14,15 +17,33 @@ const BLOCK_BYTES: usize = 128 << 10;
 
 /// Blocks of whole lines, oldest first. A reader shares them, so it holds the lock only while it counts references.
 #[derive(Debug, Default)]
-pub struct Recent(Mutex<VecDeque<Arc<Vec<u8>>>>);
+pub struct Recent {
+    blocks: Mutex<VecDeque<Arc<Vec<u8>>>>,
+    /// When this process began, if the node has run before.
+    restarted_ms: Option<u64>,
+    has_overflowed: AtomicBool,
+}
 
 impl Recent {
+    pub(super) fn new(restarted_ms: Option<u64>) -> Self {
+        Self {
+            restarted_ms,
+            ..Self::default()
+        }
+    }
+
+    /// The time up to which the node has written lines that are not here. `oldest_ms` is that of
+    /// the oldest one that is.
+    pub(super) fn forgotten_until_ms(&self, oldest_ms: Option<u64>) -> Option<u64> {
+        (oldest_ms.filter(|_| self.has_overflowed.load(Relaxed))).or(self.restarted_ms)
+    }
+
     pub(super) fn blocks(&self) -> Vec<Arc<Vec<u8>>> {
-        lock(&self.0).iter().cloned().collect()
+        lock(&self.blocks).iter().cloned().collect()
     }
 
     fn push(&self, mut lines: &[u8]) {
-        let mut blocks = lock(&self.0);
+        let mut blocks = lock(&self.blocks);
         while !lines.is_empty() {
             let used = blocks.back().map_or(BLOCK_BYTES, |block| block.len());
             let room = &lines[..lines.len().min(BLOCK_BYTES.saturating_sub(used))];
@@ -36,6 +57,7 @@ impl Recent {
                 continue;
             }
             let oldest = (blocks.len() >= BLOCKS).then(|| blocks.pop_front());
+            self.has_overflowed.store(oldest.is_some(), Relaxed);
             let mut block = oldest
                 .flatten()
                 .and_then(Arc::into_inner)

@@ -73,5 +73,6 @@ fn from_audit(args: &DraftArgs, since_ms: u64) -> anyhow::Result<ExitCode> {
     for gap in &draft.gaps {
         remark!("warning: {}", printable::line(gap));
     }
-    print(args, &draft.document)
+    print(args, &draft.document)?;
+    Ok(u8::from(draft.is_incomplete).into())
 }

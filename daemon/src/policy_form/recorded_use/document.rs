@@ -3,10 +3,10 @@
 use super::{CallCounts, DraftFromUse, RecordedUse, WINDOWS};
 use crate::policy_form::{
     EMPTY, PolicySection,
-    draft::{MASK_SECRETS, comment, is_plain_name},
+    draft::{MASK_SECRETS, comment},
     value::quoted,
 };
-use proto::{policy, time::rfc3339};
+use proto::{policy, printable, time::rfc3339};
 use std::collections::HashSet;
 
 /// The lowest limit for each of [`WINDOWS`]: a few calls say little about a rate.
@@ -29,21 +29,29 @@ impl RecordedUse {
             gaps.insert(0, format!("the audit trail has no successful call of the {source}: check the name, or choose a longer span"));
             return Err(gaps.join("; "));
         }
+        let mut unwritten = Vec::new();
         let sections = [
             PolicySection::Resources,
             PolicySection::Prompts,
             PolicySection::Tools,
         ]
-        .map(|section| self.section(section, &mut gaps));
+        .map(|section| self.section(section, &mut unwritten));
+        let is_incomplete = self.is_incomplete || !self.is_finished || !unwritten.is_empty();
+        let heading = if is_incomplete { "Incomplete" } else { "Note" };
+        gaps.append(&mut unwritten);
         let mut document = String::new();
         document += comment(&format!("A draft from the calls of the {source}.")).trim_start();
         document += "# It allows what agents did, wanted or not, with any arguments. Read every rule before you rely on it.\n";
         for gap in &gaps {
-            document += comment(&format!("Incomplete: {gap}")).trim_start();
+            document += comment(&format!("{heading}: {gap}")).trim_start();
         }
         document.extend([EMPTY, MASK_SECRETS, &sections.concat()]);
         match policy::load(&document) {
-            Ok(_) => Ok(DraftFromUse { document, gaps }),
+            Ok(_) => Ok(DraftFromUse {
+                document,
+                gaps,
+                is_incomplete,
+            }),
             Err(problems) => Err(format!(
                 "the recorded names make no valid policy: {}",
                 policy::report::problems_text(&problems, "draft")
@@ -74,7 +82,7 @@ impl RecordedUse {
                     counts.calls
                 ))
                 .trim_start();
-            } else if is_plain_name(name)
+            } else if !name.contains(printable::is_active)
                 && as_loaded(name).is_some_and(|name| written.insert(name))
             {
                 entries.extend(
@@ -85,7 +93,7 @@ impl RecordedUse {
             } else {
                 left_out +=
                     comment(&format!("Left out, for its unusual name: {name}")).trim_start();
-                gaps.push(format!("{} with unusual names are left out", section.key()));
+                gaps.push(format!("{} with unusual names are left out: write `*` for a character that a policy does not take", section.key()));
                 gaps.dedup();
             }
         }

@@ -151,7 +151,7 @@ fn damaged_lines_are_counted_and_named_and_the_others_are_shown() {
     let dir = with(&text);
     for more in [&[][..], &["-n", "9"]] {
         let output = run(&dir, &[&[FILE, "--json"], more].concat());
-        assert!(output.status.success());
+        assert_eq!(output.status.code(), Some(1));
         assert_eq!(column(&records(&output), "tool"), names(0..3));
         let place = format!("audit.jsonl at byte {}", 3 + first.len());
         assert!(
@@ -163,6 +163,8 @@ fn damaged_lines_are_counted_and_named_and_the_others_are_shown() {
     let counted = run(&dir, &[FILE, "--by", "grant", "--json"]);
     assert_eq!(records(&counted)[0]["calls"], 3);
     assert!(err(&counted).contains("4 damaged lines"));
+    assert_eq!(counted.status.code(), Some(1));
+    assert_eq!(run(&dir, &[FILE, "--search", "t9"]).status.code(), Some(1));
     assert_eq!(tools(&with(calls(0..2).trim_end()), &[]), names(0..2));
 }
 

@@ -63,6 +63,30 @@ fn a_gateway_without_a_file_shows_its_newest_records_and_says_how_far_they_reach
         err(&output)
     );
     assert!(output.status.success());
+    assert_eq!(
+        asked(&gate, &["--since", "1h", "-n", "1"]).status.code(),
+        Some(1)
+    );
+}
+
+#[test]
+fn a_draft_from_memory_is_whole_until_a_restart_loses_records() {
+    let server = upstream();
+    let token = new_token();
+    let gate =
+        Gate::start(&(one_server(&server.url(), &json!({}), &token) + "audit: { sink: stdout }\n"));
+    let draft = |gate: &Gate| {
+        gate.client("s", &token).call("echo", json!({}));
+        calls(gate, 1);
+        let output = ask(gate, &["policy", "draft", "s", "--from-audit", "7d"]);
+        assert!(out(&output).contains("\"echo\":"), "{output:?}");
+        (output.status.code(), out(&output).contains("Incomplete"))
+    };
+    assert_eq!(draft(&gate), (Some(0), false));
+    assert_eq!(
+        draft(&gate.restart(rustix::process::Signal::INT)),
+        (Some(1), true)
+    );
 }
 
 #[test]
@@ -85,6 +109,14 @@ fn usage_has_calls_denials_and_named_amounts_and_changes_name_their_operator() {
     assert_eq!(
         out(&asked(&gate, &["--by", "grant,tool"])),
         "GRANT  TOOL  CALLS  DENIED  AMOUNTS\ng0     echo      3       1  spend 6.25\n"
+    );
+    let without_gateway = audit(&["--by", "tool"])
+        .arg(gate.path("audit.jsonl"))
+        .output()
+        .unwrap();
+    assert!(
+        out(&without_gateway).contains("spend 6.25"),
+        "{without_gateway:?}"
     );
     assert_eq!(
         column(&records(&asked(&gate, &["--denied", "--json"])), "code"),

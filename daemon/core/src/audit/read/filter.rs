@@ -7,7 +7,12 @@ use super::{
 };
 use jiff::tz::TimeZone;
 use memchr::memmem::Finder;
-use proto::{admin::trail::GetAudit, audit::bounded_tool, policy::Glob, time::rfc3339};
+use proto::{
+    admin::{FieldError, trail::GetAudit},
+    audit::bounded_tool,
+    policy::Glob,
+    time::rfc3339,
+};
 
 use std::{cell::RefCell, collections::BTreeSet};
 
@@ -52,31 +57,40 @@ pub(super) enum Judged {
     Damaged,
 }
 
+/// Checks the fields of a question that select lines.
+pub fn check_filter(query: &GetAudit) -> Result<(), FieldError> {
+    Filter::new(query).map(drop)
+}
+
 impl Filter {
     /// Errors: what is wrong with the question.
-    pub fn new(query: &GetAudit) -> Result<Self, String> {
+    pub fn new(query: &GetAudit) -> Result<Self, FieldError> {
         // A form sends its empty fields too.
         let given = |text: &Option<String>| {
             let text = text.as_deref().map(str::trim);
             text.filter(|text| !text.is_empty()).map(str::to_owned)
         };
-        let time = |name: &str, text: &Option<String>| {
+        let time = |name: &'static str, text: &Option<String>| {
             let at = given(text).map(|text| when::parse(&text, &TimeZone::UTC));
-            at.transpose().map_err(|why| format!("`{name}`: {why}"))
+            at.transpose()
+                .map_err(|why| FieldError::new(name, format!("`{name}`: {why}")))
         };
         let since_ms = time("since", &query.since)?.unwrap_or(0);
         let until_ms = time("until", &query.until)?.unwrap_or(u64::MAX);
         if since_ms >= until_ms {
-            return Err(format!(
+            let why = format!(
                 "`since` ({}) must be earlier than `until` ({}); a date alone is the start of its day",
                 rfc3339(since_ms),
                 rfc3339(until_ms)
-            ));
+            );
+            let field = if since_ms == 0 { "until" } else { "since" };
+            return Err(FieldError::new(field, why));
         }
         let request = given(&query.request).map(|id| id.to_ascii_lowercase());
         let is_id = |id: &String| id.len() <= 32 && id.bytes().all(|byte| byte.is_ascii_hexdigit());
         if !request.iter().all(is_id) {
-            return Err("a request's id is 32 hexadecimal digits, or the first of them".into());
+            let why = "a request's id is 32 hexadecimal digits, or the first of them";
+            return Err(FieldError::new("request", why));
         }
         let tool = given(&query.tool).map(|tool| match Glob::is_glob(&tool) {
             true => tool,
@@ -84,13 +98,25 @@ impl Filter {
         });
         let [grant, person, server, event] =
             [&query.grant, &query.person, &query.server, &query.event].map(given);
-        let names = [&request, &tool, &grant, &person, &server, &event];
-        let names = names.into_iter().flatten();
+        let names = [
+            ("request", &request),
+            ("tool", &tool),
+            ("grant", &grant),
+            ("person", &person),
+            ("server", &server),
+            ("event", &event),
+        ];
         let search = given(&query.search);
-        let is_long = |name: &String| name.len() > NAME_BYTES_MAX;
-        if names.clone().any(is_long) || search.iter().any(is_long) {
-            return Err(format!("a name has at most {NAME_BYTES_MAX} bytes"));
+        for (field, name) in names.into_iter().chain([("search", &search)]) {
+            if name
+                .as_ref()
+                .is_some_and(|name| name.len() > NAME_BYTES_MAX)
+            {
+                let why = format!("a name has at most {NAME_BYTES_MAX} bytes");
+                return Err(FieldError::new(field, why));
+            }
         }
+        let names = names.into_iter().flat_map(|(_, name)| name);
         // Other characters may be escaped in a line.
         let is_special = |c: char| !c.is_ascii_alphanumeric() && !"_-.@".contains(c);
         let words = names.filter_map(|name| name.split(is_special).max_by_key(|word| word.len()));
@@ -98,7 +124,9 @@ impl Filter {
         let glob = |name: Option<String>| name.as_deref().map(Glob::new);
         let search = search.map(|text| Search::new(&text, !query.without_arguments));
         Ok(Self {
-            search: search.transpose()?,
+            search: search
+                .transpose()
+                .map_err(|why| FieldError::new("search", why))?,
             only_failed: query.failed,
             asked_since_ms: since_ms,
             misses_counts: !query.failed
@@ -142,11 +170,13 @@ impl Filter {
                 return Judged::Unwanted;
             }
         }
-        if self.search.iter().any(|search| !search.finds(line)) {
+        // The lost part of a damaged line may have had the words.
+        let is_missed = self.search.iter().any(|search| !search.finds(line));
+        if is_missed && line.ends_with(b"}") {
             return Judged::Unwanted;
         }
         match Entry::read(line) {
-            Some(entry) if self.matches(&entry) => Judged::Wanted(entry.into()),
+            Some(entry) if !is_missed && self.matches(&entry) => Judged::Wanted(entry.into()),
             Some(_) => Judged::Unwanted,
             None => Judged::Damaged,
         }

@@ -79,6 +79,7 @@ pub fn merge(question: &Question, mut parts: Vec<(String, AuditPart)>, now_ms: u
         });
     }
     page.damaged = damage.count;
+    page.is_partial |= damage.count > 0;
     page.remarks.extend(damage.remark());
     if question.is_forward {
         (page.newer, page.more) = (Some(cursor.to_string()), has_more);

@@ -15,8 +15,11 @@ mod usage;
 pub mod when;
 
 pub use cursor::Cursor;
-pub use effects::{RULE_FIELDS, RuleEffect, rule_effects, rule_fields, rule_summary};
+pub use effects::{
+    RULE_FIELDS, RuleEffect, posture_clause, rule_effects, rule_fields, rule_summary,
+};
 pub use entry::Entry;
+pub use filter::check_filter;
 pub use merge::merge;
 pub use page::Question;
 pub use usage::{Census, Group, Totals};
@@ -60,6 +63,8 @@ pub struct Trail {
     is_in_memory: bool,
     /// Files with the records up to this time were deleted, milliseconds since 1970.
     deleted_until_ms: Option<u64>,
+    /// The same for records that were kept in memory.
+    forgotten_until_ms: Option<u64>,
     earlier_sink: Option<super::moved::EarlierSink>,
 }
 
@@ -79,6 +84,7 @@ impl Source {
             problems: Vec::new(),
             is_in_memory: matches!(self, Self::Memory(_)),
             deleted_until_ms: None,
+            forgotten_until_ms: None,
             earlier_sink: None,
         };
         match self {
@@ -95,6 +101,7 @@ impl Source {
                 for block in recent.blocks() {
                     trail.add("memory", Segment::memory(block));
                 }
+                trail.forgotten_until_ms = recent.forgotten_until_ms(trail.oldest_ms());
             }
         }
         trail
@@ -189,16 +196,19 @@ impl Trail {
 
     /// Notes what the trail lacks of the span that a question names.
     fn note_gaps(&mut self, filter: &filter::Filter) {
-        if let Some(until_ms) = self
-            .deleted_until_ms
-            .filter(|until_ms| (1..=*until_ms).contains(&filter.asked_since_ms))
-        {
-            self.problems.push(deleted(until_ms));
+        let is_asked = |until_ms: &u64| (1..=*until_ms).contains(&filter.asked_since_ms);
+        self.problems
+            .extend(self.deleted_until_ms.filter(is_asked).map(deleted));
+        if let Some(until_ms) = self.forgotten_until_ms.filter(is_asked) {
+            let until = proto::time::rfc3339(until_ms);
+            self.problems.push(format!(
+                "the records before {until} are no longer in memory"
+            ));
         }
         let earlier = self
             .earlier_sink
             .iter()
-            .filter(|sink| (1..=sink.until_ms).contains(&filter.asked_since_ms));
+            .filter(|sink| is_asked(&sink.until_ms));
         self.problems.extend(earlier.map(|sink| sink.remark()));
         for grant in filter.unrecorded.take() {
             self.problems.push(format!(

@@ -150,7 +150,8 @@ impl Trail {
             .filter(|_| census.filter.asked_since_ms == 0);
         usage.remarks.extend(earlier.map(|sink| sink.remark()));
         self.note_gaps(&census.filter);
-        (usage.more, usage.is_partial) = (!stop.is_complete, !self.problems.is_empty());
+        usage.more = !stop.is_complete;
+        usage.is_partial = !self.problems.is_empty() || damage.count > 0;
         usage.damaged = damage.count;
         usage
             .remarks
