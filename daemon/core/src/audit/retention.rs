@@ -7,13 +7,15 @@ use platform::sys::OpenOptionsExt as _;
 use std::{
     collections::HashMap,
     fs::{self, File, OpenOptions},
-    io::{self, BufRead as _, BufReader, BufWriter, Write as _},
+    io::{self, BufRead as _, BufReader, BufWriter, Read, Write as _},
     path::{Path, PathBuf},
 };
 
 const LOG: &str = "daemon::audit::retention";
 
 const BUFFER_BYTES: usize = 256 << 10;
+/// A file of an earlier run is judged by its beginning: reading them all could take minutes.
+const SAMPLE_BYTES: u64 = 1 << 20;
 /// How the line of an operator's change begins.
 const OPERATION: &[u8] = br#"{"event":"admin""#;
 /// Within a string the quotes would be escaped, so no client can forge this.
@@ -25,19 +27,21 @@ type Author = Vec<u8>;
 pub(super) struct Retention {
     closed: RotatedFiles,
     rotate_bytes: u64,
+    /// The files of earlier runs, sorted.
+    earlier: Vec<PathBuf>,
     /// Who has filled each file.
     filled_by: HashMap<PathBuf, Option<Author>>,
 }
 
 impl Retention {
-    /// The files of earlier runs count as filled by nobody: reading them could take minutes.
     pub(super) fn new(open: &Path, rotate_bytes: u64) -> Self {
         let closed = RotatedFiles::beside(open);
         let earlier = closed.list().unwrap_or_default();
         Self {
             closed,
             rotate_bytes,
-            filled_by: earlier.into_iter().map(|file| (file, None)).collect(),
+            earlier,
+            filled_by: HashMap::new(),
         }
     }
 
@@ -51,7 +55,11 @@ impl Retention {
         self.filled_by
             .retain(|file, _| files.binary_search(file).is_ok());
         for file in files.iter().filter(|file| !is_rest(file)) {
-            let read = || filled_by(file, self.rotate_bytes).unwrap_or_default();
+            let read_max = self
+                .earlier
+                .binary_search(file)
+                .map_or(u64::MAX, |_| SAMPLE_BYTES);
+            let read = || filled_by(file, self.rotate_bytes, read_max).unwrap_or_default();
             self.filled_by.entry(file.clone()).or_insert_with(read);
         }
         files
@@ -111,10 +119,11 @@ fn is_rest(file: &Path) -> bool {
         .ends_with(REST.as_bytes())
 }
 
-/// Who wrote more than half of what a file can hold.
-fn filled_by(file: &Path, rotate_bytes: u64) -> io::Result<Option<Author>> {
+/// Who wrote more than half of what a file can hold, if all of it is like its first bytes.
+fn filled_by(file: &Path, rotate_bytes: u64, read_max: u64) -> io::Result<Option<Author>> {
+    let scale = (file.metadata()?.len() as f64 / read_max as f64).max(1.0);
     let mut bytes = HashMap::<Author, u64>::new();
-    each_line(file, |line, author| {
+    each_line(File::open(file)?.take(read_max), |line, author| {
         if let Some(author) = author {
             match bytes.get_mut(author) {
                 Some(sum) => *sum += line.len() as u64,
@@ -124,7 +133,9 @@ fn filled_by(file: &Path, rotate_bytes: u64) -> io::Result<Option<Author>> {
         Ok(())
     })?;
     let most = bytes.into_iter().max_by_key(|(_, bytes)| *bytes);
-    Ok(most.and_then(|(author, bytes)| (bytes > rotate_bytes / 2).then_some(author)))
+    Ok(most.and_then(|(author, bytes)| {
+        (bytes as f64 * scale > rotate_bytes as f64 / 2.0).then_some(author)
+    }))
 }
 
 /// Appends the lines of everybody else to `rest`, and syncs it. It is created only if there are such lines.
@@ -132,7 +143,7 @@ fn save_others(file: &Path, author: &[u8], rest: &Path) -> io::Result<()> {
     let mut options = OpenOptions::new();
     options.append(true).read(true).create(true).mode(0o600);
     let mut out = None;
-    each_line(file, |line, of| match &mut out {
+    each_line(File::open(file)?, |line, of| match &mut out {
         // A process that was killed may have left a part of a line.
         _ if of == Some(author) || !line.ends_with(b"\n") => Ok(()),
         None => {
@@ -147,10 +158,10 @@ fn save_others(file: &Path, author: &[u8], rest: &Path) -> io::Result<()> {
 
 /// Visits each line with its author. The changes of operators have none.
 fn each_line(
-    file: &Path,
+    file: impl Read,
     mut visit: impl FnMut(&[u8], Option<&[u8]>) -> io::Result<()>,
 ) -> io::Result<()> {
-    let mut reader = BufReader::with_capacity(BUFFER_BYTES, File::open(file)?);
+    let mut reader = BufReader::with_capacity(BUFFER_BYTES, file);
     let (finder, mut line) = (Finder::new(GRANT), Vec::new());
     while reader.read_until(b'\n', &mut line)? > 0 {
         let from_id = finder
@@ -191,11 +202,16 @@ mod tests {
     }
 
     /// Closes these files one after the other. Four are kept, and one is full with four lines.
+    /// `|` is a restart.
     fn kept_of(written: &str) -> String {
         let dir = tempfile::tempdir().unwrap();
         let open = dir.path().join("audit.jsonl");
         let mut retention = Retention::new(&open, 4 * 64);
         for (at_ms, file) in (0..).zip(written.split(' ')) {
+            if file == "|" {
+                retention = Retention::new(&open, 4 * 64);
+                continue;
+            }
             fs::write(&open, file.chars().map(line).collect::<String>()).unwrap();
             retention.closed.take_in(&open, at_ms).unwrap();
             retention.reduce_to(4);
@@ -246,6 +262,7 @@ mod tests {
             ("a xxax xx!x xxxx xxxx xxxx", "a a! xxxx xxxx"),
             ("b --a- -!-- ---- ---- ----", "b a! ---- ----"),
             ("xaxx xbxx xcxx xaxx xxxx xxxx xxxx xxxx", "abc a xxxx xxxx"),
+            ("a b xxxx xxxx | xxxx xxxx", "a b xxxx xxxx"),
             // What was saved goes in its turn.
             ("xaxx xxxx xxxx xxxx xxxx a b c a", "a b c a"),
         ] {
