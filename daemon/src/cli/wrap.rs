@@ -205,7 +205,7 @@ pub(super) struct PolicyInUse {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 enum Recording {
-    /// Unless the file cannot be opened at the start
+    /// Start even if the file cannot be opened yet
     Auto,
     /// Do not start without it
     Required,
@@ -335,7 +335,7 @@ fn server_identity(args: &WrapArgs) -> (String, String) {
             "{all:?}{}",
             args.sign_in.account.as_deref().unwrap_or_default()
         ),
-        format!("{label:.300} in {}", dir.unwrap_or_default().display()),
+        format!("{label:.300}"),
     )
 }
 
@@ -351,18 +351,16 @@ fn trail(recording: Recording, used: &PolicyInUse) -> anyhow::Result<Option<Dire
                 state.display()
             )
         });
-    match opened {
+    let mut trail = match opened {
         // A policy without limits needs no directory, and works where there is none to write to.
         Err(error) if recording == Recording::Auto => {
-            remark!("tollgate: warning: calls are not recorded: {error:#}");
-            Ok(None)
+            remark!("tollgate: warning: calls are not recorded yet: {error:#}");
+            DirectoryTrail::unopened(state, &used.server, &used.policy.limits)
         }
-        opened => {
-            let mut trail = opened?;
-            trail.origin.clone_from(&used.origin);
-            Ok(Some(trail))
-        }
-    }
+        opened => opened?,
+    };
+    trail.origin.clone_from(&used.origin);
+    Ok(Some(trail))
 }
 
 pub(super) fn compile(text: &str, file: &str, baseline: &Baseline) -> anyhow::Result<Policy> {
@@ -413,19 +411,19 @@ fn setup(args: &WrapArgs) -> anyhow::Result<Setup> {
         Some(path) => policy_file::start(args, path)?,
         None => ProtectedServer::start(&args.entry, &fingerprint(&address))?,
     };
-    let (server_identity, mut server_label) = server_identity(args);
+    let (server_identity, mut label) = server_identity(args);
+    let mut folder = env::current_dir().unwrap_or_default().display().to_string();
     if let Some((client, project)) = &used.origin {
-        server_label = format!("{} of {client} in {project}", used.server);
+        label = format!("{} of {client}", used.server);
+        folder.clone_from(project);
     }
-    let label = server_label
-        .rsplit_once(" in ")
-        .map_or(&*server_label, |(server, _)| server);
+    let mut server_label = format!("{label} in {folder}");
     let rules = RuleSetup {
         server: ServerRules {
             pin: args.pin,
             ..ServerRules::default()
         },
-        pins: PinStore::in_directory(&used.state, &address, label),
+        pins: PinStore::in_directory(&used.state, &address, &label),
         shared_directory: default_states(),
         later_policies: used.later_policies.take(),
         is_protected: args.entry.is_given(),

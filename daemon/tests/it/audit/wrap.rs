@@ -169,6 +169,7 @@ fn without_a_directory_to_write_to_a_wrap_warns_unless_its_trail_is_required_or_
     assert_eq!([denial(&warned.echo()), denial(&warned.echo())], [None; 2]);
     let (_, log) = warned.finish();
     assert!(log.contains("calls are not recorded"), "{log}");
+    assert!(log.contains("2 audit records are lost"), "{log}");
 
     let required = command(&home, &nowhere)
         .args(["--audit", "required", "--", "true"])
@@ -211,4 +212,16 @@ fn a_call_that_a_kill_has_cut_is_recorded_once_by_the_next_wrap() {
         ["echo", "progress", "unknown", "unclean_end"].map(count),
         [1; 4]
     );
+}
+
+#[test]
+fn a_trail_that_opens_late_gets_the_earlier_calls_too() {
+    let home = home(&json!({ "echo": {} }));
+    let file = home.path().join("state/audit.jsonl");
+    fs::create_dir_all(&file).unwrap();
+    let mut wrap = wrap(&home, &["--state", "state"]);
+    assert_eq!(denial(&wrap.echo()), None);
+    fs::remove_dir(&file).unwrap();
+    assert_eq!(denial(&wrap.echo()), None);
+    assert_eq!(column(&recorded(&home), "tool"), ["echo"; 2]);
 }
