@@ -25,9 +25,10 @@ use futures_util::future::OptionFuture;
 use http::StatusCode;
 use proto::{
     admin::{
-        Unheard,
+        FieldError, Unheard,
         control::Show,
         members::Done,
+        sentences::{STORING, is_storing},
         stop::{self as api, AwaitStops, Confirmed, PutStop, Resume, StopScope},
     },
     command::MemberRefusal,
@@ -43,9 +44,8 @@ use tokio::time::timeout;
 const CONFIRM_WAIT: Duration = Duration::from_millis(900);
 /// A node answers after this time, so that its reason arrives before it counts as silent.
 const OWN_WAIT: Duration = Duration::from_millis(750);
-/// How often a node is asked again while it says this.
+/// How often a node is asked again while its disk is storing the change.
 const STORING_ROUNDS: usize = 6;
-const STORING: &str = "it follows the change, but its disk has not stored it yet";
 /// How long they may take to say whether they have a name in their files.
 const NAME_WAIT: Duration = Duration::from_millis(500);
 const REASON_BYTES_MAX: usize = 500;
@@ -63,24 +63,28 @@ pub(super) fn list(state: &AdminState) -> Vec<api::Stop> {
     stops.into_iter().map(shown).collect()
 }
 
+/// Checks the reason and the duration of a stop, and returns the reason as it is stored.
+pub(crate) fn check_stop(request: &PutStop) -> Result<String, FieldError> {
+    // Agents and viewers read the reason.
+    let reason = proto::grant::without_tokens(request.reason.trim());
+    if reason.is_empty() || reason.len() > REASON_BYTES_MAX || reason.contains(char::is_control) {
+        let why = format!("a stop needs a reason: one line of at most {REASON_BYTES_MAX} bytes");
+        return Err(FieldError::new("reason", why));
+    }
+    if (request.for_ms).is_some_and(|ms| !(1_000..=FOR_MS_MAX).contains(&ms)) {
+        let why = "a stop that ends by itself lasts from 1 second to 366 days";
+        return Err(FieldError::new("for_ms", why));
+    }
+    Ok(reason)
+}
+
 pub(super) async fn stop(
     state: &AdminState,
     caller: &Caller,
     request: PutStop,
 ) -> Result<Confirmed, AdminError> {
     let target = target(request.scope, &request.target)?;
-    // Agents and viewers read the reason.
-    let reason = &proto::grant::without_tokens(request.reason.trim());
-    if reason.is_empty() || reason.len() > REASON_BYTES_MAX || reason.contains(char::is_control) {
-        return Err(bad(format!(
-            "a stop needs a reason: one line of at most {REASON_BYTES_MAX} bytes"
-        )));
-    }
-    if (request.for_ms).is_some_and(|ms| !(1_000..=FOR_MS_MAX).contains(&ms)) {
-        return Err(bad(
-            "a stop that ends by itself lasts from 1 second to 366 days",
-        ));
-    }
+    let reason = &check_stop(&request).map_err(bad)?;
     let change = quorum::change(&state.cluster, async {
         let remarks = check(state, &target).await.map_err(ChangeError::refused)?;
         let stop = Stop {
@@ -113,7 +117,12 @@ pub(super) async fn stop(
     });
     let name = target.to_string();
     let (version, mut remarks) = audited(state, caller, "stop", Some(&name), change).await?;
-    let mut confirmed = confirm(state, version).await;
+    // A removed node may serve what is stopped. Whether it resumes is of no concern.
+    let (mut confirmed, strays) = tokio::join!(
+        confirm(state, version),
+        super::departures::unconfirmed(state)
+    );
+    confirmed.unheard.extend(strays);
     remarks.append(&mut confirmed.remarks);
     if request.cut {
         confirmed
@@ -181,12 +190,11 @@ pub(super) async fn wait(state: &AdminState, version: u64) -> Result<Done, Admin
 }
 
 async fn confirm(state: &AdminState, version: u64) -> Confirmed {
-    let (mut confirmed, strays) = tokio::join!(
-        ask(state, version, |_| true),
-        super::departures::unconfirmed(state)
-    );
+    let mut confirmed = ask(state, version, |_| true).await;
     for _ in 0..STORING_ROUNDS {
-        let storing = confirmed.unheard.extract_if(.., |node| node.why == STORING);
+        let storing = confirmed
+            .unheard
+            .extract_if(.., |node| is_storing(&node.why));
         let storing = Vec::from_iter(storing.map(|unheard| unheard.node));
         if storing.is_empty() {
             break;
@@ -196,7 +204,6 @@ async fn confirm(state: &AdminState, version: u64) -> Confirmed {
         confirmed.unheard.extend(again.unheard);
     }
     confirmed.remarks = ended::excuse(state, &mut confirmed.unheard).await;
-    confirmed.unheard.extend(strays);
     confirmed.confirmed.sort();
     confirmed
 }

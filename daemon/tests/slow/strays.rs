@@ -28,6 +28,7 @@ fn a_node_that_was_removed_unheard_is_named_until_an_operator_forgets_it() {
         "{}",
         told(&stopped)
     );
+    assert!(run("resume all").status.success());
     assert!(told(&run("cluster status")).contains("far"));
     assert!(run("cluster forget far").status.success());
     assert!(run("stop server s --reason Drill").status.success());
