@@ -396,11 +396,11 @@ fn is_local(url: &str) -> bool {
 }
 
 /// An argument, or the value of an `--option=value`, read as a path.
-pub(crate) fn path_in_argument(text: &str) -> &Path {
+fn path_in_argument(text: &str) -> &Path {
     let option = text.split_once('=').filter(|_| text.starts_with('-'));
     Path::new(option.map_or(text, |(_, value)| value))
 }
 
-pub(crate) fn starts_at_working_directory(path: &Path) -> bool {
+fn starts_at_working_directory(path: &Path) -> bool {
     path.starts_with(".") || path.starts_with("..")
 }

@@ -2,10 +2,10 @@
 
 use super::repositories::{ALLOW, add_repository, edit, git, shop, verdicts};
 use serde_json::{Value, json};
-use std::fs;
+use std::{fs, io::Write as _};
 use support::setups::{
     import::assert_says,
-    protect::{Laptop, SHOP, demo_entry, target_field},
+    protect::{Laptop, SHOP, demo_entry, target_field, terminal},
     rules::code,
 };
 
@@ -48,7 +48,7 @@ fn with_database(file: &str, written: &str) -> Laptop {
 
 #[test]
 fn an_exception_is_for_the_last_start_in_the_place_where_it_is_given() {
-    for (file, reach) in [(SHOP, "~/shop"), (OF_USER, "in every project")] {
+    for file in [SHOP, OF_USER] {
         let laptop = with_database(file, "${DB}");
         laptop.write("home/shop/.git/HEAD", "ref: refs/heads/main\n");
         for line in [
@@ -79,7 +79,7 @@ fn an_exception_is_for_the_last_start_in_the_place_where_it_is_given() {
         );
         assert_says(
             &said(&laptop, "home/tree", "status"),
-            &format!("in force Claude Code {reach}"),
+            "in force Claude Code ~/shop",
         );
         assert!(!said(&laptop, "home/tree", "protect --yes").contains("lapsed"));
         let line = format!("protect {ALLOW}");
@@ -87,27 +87,40 @@ fn an_exception_is_for_the_last_start_in_the_place_where_it_is_given() {
             &laptop.run_in("home", &line).unwrap_err(),
             &format!("`tollgate {line} ~/"),
         );
-        assert_says(
-            &laptop.protect("--revoke demo").unwrap(),
-            &format!("{reach})"),
-        );
+        assert_eq!(deletion_at(&laptop, file, "home/tree", "tests"), "runs");
+        assert_says(&laptop.protect("--revoke demo").unwrap(), "~/shop)");
     }
 }
 
 #[test]
-fn an_exception_of_a_users_entry_with_a_relative_path_keeps_to_its_folder() {
-    for (path, reach, elsewhere) in [
-        ("./app.db", "only there", "approval"),
-        ("/app.db", "in every project", "runs"),
-    ] {
+fn an_exception_of_a_users_command_keeps_to_its_folder_whatever_its_values_look_like() {
+    for path in ["sqlite:///app.db", "data", "new.db", "./app.db", ""] {
         let laptop = with_database(OF_USER, path);
         let deletion = |folder: &str| deletion_at(&laptop, OF_USER, folder, path);
         assert_eq!(deletion("home/shop"), "approval");
-        assert_says(&laptop.answering("y", ALLOW).unwrap(), reach);
+        let question = laptop.answering("y", ALLOW).unwrap();
         assert_eq!(
             ["home/shop", "home/blog"].map(deletion),
-            ["runs", elsewhere]
+            ["runs", "approval"],
+            "{path}"
         );
+        assert_says(&question, "~/shop, and holds there");
+    }
+}
+
+#[test]
+fn a_server_that_starts_in_its_project_and_at_home_gets_an_exception_in_each() {
+    let laptop = with_database(SHOP, "tests");
+    let deletions =
+        || ["home/shop", "home"].map(|folder| deletion_at(&laptop, SHOP, folder, "tests"));
+    assert_eq!(deletions(), ["approval"; 2]);
+    for (folder, expected) in [("home/shop", ["runs", "approval"]), ("home", ["runs"; 2])] {
+        let (mut keyboard, terminal) = terminal();
+        writeln!(keyboard, "y").unwrap();
+        let mut protect = laptop.program_in(folder, "tollgate");
+        protect.arg("protect").args(ALLOW.split(' '));
+        let output = protect.stdin(terminal).output().unwrap();
+        assert_eq!(deletions(), expected, "{output:?}");
     }
 }
 
@@ -286,13 +299,10 @@ fn undoing_all_reaches_a_worktree_in_which_nothing_has_started() {
 }
 
 #[test]
-fn a_relative_path_keeps_an_exception_to_the_folder_where_it_has_started_and_was_given() {
+fn an_exception_is_given_only_where_its_command_has_started() {
     for (file, path) in [(OF_USER, "app.db"), (SHOP, "./app.db")] {
         let laptop = with_database(file, path);
         let folders = ["home/shop", "home/shop/production"];
-        for folder in folders {
-            laptop.write(&format!("{folder}/app.db"), "");
-        }
         let deletion = |folder: &str| deletion_at(&laptop, file, folder, path);
         assert_eq!(deletion(folders[1]), "approval");
         assert_says(

@@ -37,6 +37,7 @@ const STEPS: [(Step, usize); 19] = [
 ];
 const SHOP: usize = 0;
 const SKETCH: usize = 2;
+const HOME: usize = 3;
 /// The first clone or worktree that a week adds.
 const COPY: usize = PLACES.len();
 
@@ -91,12 +92,22 @@ fn a_new_clone_does_not_get_the_exception_of_a_deleted_one() {
 
 #[test]
 fn an_exception_is_not_for_the_values_of_the_worktree_that_has_started_last() {
-    follow(&[(AddWorktree, SHOP), (Except, SHOP), (StartBelow, COPY)]);
+    follow(&[(AddWorktree, SHOP), (Except, SHOP), (Protect, COPY)]);
 }
 
 #[test]
 fn a_click_is_for_the_clone_on_the_page() {
-    follow(&[(AddClone, SHOP), (PassOnPage, COPY), (StartBelow, SHOP)]);
+    follow(&[(AddClone, SHOP), (PassOnPage, COPY), (Protect, SHOP)]);
+}
+
+#[test]
+fn an_exception_of_a_command_does_not_hold_in_another_folder() {
+    follow(&[
+        (Except, SHOP),
+        (StartBelow, SHOP),
+        (Except, HOME),
+        (StartInAnotherProject, HOME),
+    ]);
 }
 
 #[test]

@@ -176,7 +176,13 @@ impl Model {
     }
 
     /// `is_inside` says whether the server has started in the folder of its file, or below it.
-    pub fn expectation(&self, entry: Entry, tool: &'static str, is_inside: bool) -> Expectation {
+    pub fn expectation(
+        &self,
+        entry: Entry,
+        tool: &'static str,
+        folder: &str,
+        is_inside: bool,
+    ) -> Expectation {
         let place = &self.places[entry.place];
         if WRITES.contains(&tool) {
             let hides = |place: &Place| self.hidden.contains(&(place.owner, entry.server, tool));
@@ -187,6 +193,10 @@ impl Model {
             } else {
                 Expectation::Unrestricted
             };
+        }
+        // Exceptions are given at the top of a place, and a command acts on its own folder.
+        if entry.server == 0 && folder != place.folder {
+            return Expectation::NotExcepted;
         }
         let latest = self.exceptions.iter().rfind(|own| {
             own.clone == place.clone

@@ -237,14 +237,32 @@ impl Week {
         }
     }
 
-    fn compare_page(&mut self, entry: Entry, outcomes: &[(&str, Outcome)]) {
+    /// A command has a page for each folder in which it has started.
+    fn page_of_start(&self, label: &str, entry: Entry, folder: &str) -> String {
+        let file = self.model.places[entry.place].file();
+        let page = self.dashboard.entry_page(label, &file);
+        let titles =
+            [&*file, folder].map(|path| format!(r#"title="{}""#, path.replacen("home", "~", 1)));
+        let mut links = page
+            .split("<a ")
+            .filter_map(|rest| Some(rest.split_once("</a>")?.0));
+        let is_meant =
+            |link: &&str| !link.contains("outside") && titles.iter().all(|own| link.contains(own));
+        let Some(link) = links.find(is_meant) else {
+            return page;
+        };
+        let key = between(link, "entry=", "\"");
+        self.dashboard
+            .tab
+            .page(&format!("servers/show?name={label}&entry={key}"))
+    }
+
+    fn compare_page(&mut self, entry: Entry, folder: &str, outcomes: &[(&str, Outcome)]) {
         let label = self
             .own
             .label(&self.model.places[entry.place], entry.server);
         self.start_in_another_copy(entry);
-        let page = self
-            .dashboard
-            .entry_page(&label, &self.model.places[entry.place].file());
+        let page = self.page_of_start(&label, entry, folder);
         for &(tool, outcome) in outcomes.iter().filter(|(tool, _)| *tool != ONE_DELETION) {
             let shown = between(
                 &page,
@@ -386,10 +404,10 @@ impl Week {
             Err(log) => return self.report(entry, Fault::ServerDidNotStart, is_inside, log.trim()),
         };
         if is_inside {
-            self.compare_page(entry, &outcomes);
+            self.compare_page(entry, folder, &outcomes);
         }
         for (tool, outcome) in outcomes {
-            let expectation = self.model.expectation(entry, tool, is_inside);
+            let expectation = self.model.expectation(entry, tool, folder, is_inside);
             self.checked.insert(expectation);
             if let Some(fault) = expectation.fault(outcome) {
                 let detail = format!("started in {folder}, {tool}: {outcome:?}");

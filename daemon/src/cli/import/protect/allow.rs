@@ -168,10 +168,10 @@ pub(super) fn run(args: &ExceptionArgs, files: &[Document]) -> anyhow::Result<Ex
 /// Values are stored only as a hash, so a person can tell them only by their start.
 fn reach(setup: &StartedSetup) -> String {
     let folder = setup.folder().map(shown).unwrap_or_default();
-    let extent = if setup.is_outside || setup.target.folder.is_some() {
+    let extent = if setup.is_outside {
         "only there"
-    } else if setup.project.is_some() {
-        "in every worktree that has them"
+    } else if setup.project.is_some() || setup.target.folder.is_some() {
+        "there and in its worktrees"
     } else {
         "in every project that has them"
     };

@@ -186,7 +186,13 @@ impl StoredException {
     fn holds(&self, server: &ProtectedServer, entry: &str, setup: Option<&StartedSetup>) -> bool {
         let values = setup.map(|own| &own.target.values);
         match (&self.target, &server.first_target) {
-            (Some(own), _) => own.entry == entry && setup.is_none_or(|now| now.target == *own),
+            (Some(own), _) => {
+                let is_for_every_project = self.project.is_none() && own.folder.is_none();
+                own.entry == entry
+                    && values.is_none_or(|now| *now == own.values)
+                    && setup
+                        .is_none_or(|now| is_for_every_project || now.target.folder == own.folder)
+            }
             (None, Some(first)) => {
                 first.entry.as_deref() == Some(entry)
                     && (first.command.is_none() || first.command == self.command)

@@ -5,13 +5,10 @@ use super::{
     repository::{Project, real_path},
     server::{EntryLocation, Identity, StartPlace},
 };
-use crate::{
-    cli::import::{
-        command_line::CommandLine,
-        document::{Document, Entry, members},
-        origin, read,
-    },
-    client_files::server::{path_in_argument, starts_at_working_directory},
+use crate::cli::import::{
+    command_line::CommandLine,
+    document::{Document, Entry, members},
+    origin, read,
 };
 use serde_json::{Value, json};
 use std::{
@@ -107,32 +104,18 @@ impl LocatedEntry {
             .location
             .project
             .clone()
-            .filter(|own| here.starts_with(own));
+            .filter(|own| here.starts_with(own) && self.target_folder().is_none());
         StartPlace {
             location: self.location.clone(),
-            folder: self.target_folder().or(project).unwrap_or(here),
+            folder: project.unwrap_or(here),
         }
     }
 
-    /// The working directory, if the entry acts on other files in each. The top of its project
-    /// is none, so that worktrees share their exceptions.
+    /// See [`super::server::Target::folder`].
     pub(super) fn target_folder(&self) -> Option<PathBuf> {
-        let words = CommandLine::words(&self.value).unwrap_or_default();
-        let values = self.variables().into_values().filter_map(Value::as_str);
-        let mut paths = words
-            .iter()
-            .map(String::as_str)
-            .chain(values)
-            .map(path_in_argument);
-        let is_relative = match self.value["cwd"].as_str() {
-            Some(folder) => self.project.is_none() && Path::new(folder).is_relative(),
-            None => paths.any(|path| {
-                let is_file = || path.is_relative() && path.extension().is_some() && path.is_file();
-                starts_at_working_directory(path) || is_file()
-            }),
-        };
-        Some(working_directory())
-            .filter(|here| is_relative && self.location.project.as_ref() != Some(here))
+        let is_command = entry::unwrapped(&self.value).is_some();
+        let here = is_command.then(|| Project::at(&working_directory()).folder_in_clone);
+        here.filter(|own| self.folder_in_clone() != Some(own.as_path()))
     }
 
     /// The values that this process has for the entry's variables, with placeholders filled in.

@@ -7,7 +7,7 @@ use super::{
     first_format,
     located::LocatedEntry,
     registry::Registry,
-    repository::real_path,
+    repository::{Project, real_path},
     server::ProtectedServer,
     targets::{PresentTarget, described},
 };
@@ -51,10 +51,9 @@ impl Nearness {
         }
     }
 
-    /// `None`: it has not started, or only outside its project.
+    /// `None`: it has not started.
     fn of_start(target: &PresentTarget, here: &Path) -> Option<Self> {
-        let setup = target.rules.setup.as_ref().filter(|own| !own.is_outside)?;
-        Some(Self::of(setup.folder(), here))
+        Some(Self::of(target.rules.setup.as_ref()?.folder(), here))
     }
 }
 
@@ -158,8 +157,8 @@ impl NamedServer {
         );
         if let Some(folder) = started(first).and_then(|target| target.folder) {
             ensure!(
-                self.here.starts_with(&folder),
-                "`{name}` acts on the folder that it starts in, and has not started here: start its client here, or run this in {}",
+                Project::at(&self.here).folder_in_clone.starts_with(&folder),
+                "`{name}` may act on the folder that it starts in, and has not started here: start its client here, or run this in {}",
                 super::shown(&folder)
             );
         }

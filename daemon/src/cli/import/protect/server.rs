@@ -144,7 +144,8 @@ pub(super) struct Target {
     pub entry: String,
     /// A keyed hash of the command or URL and the variables, as the client has filled them in.
     pub values: String,
-    /// The working directory of an entry with a relative path, unless that is its project.
+    /// The working directory, on which any command may act, by its path in the main worktree.
+    /// `None`: the server has a URL, or has started at the top of its entry's project.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub folder: Option<PathBuf>,
 }
@@ -153,7 +154,7 @@ pub(super) struct Target {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(super) struct StartPlace {
     pub location: EntryLocation,
-    /// The entry's project if the working directory was in it, or else the working directory.
+    /// The working directory. For a server with a URL, its entry's project counts as one folder.
     pub folder: PathBuf,
 }
 
