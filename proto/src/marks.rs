@@ -372,6 +372,15 @@ impl Marks {
 }
 
 impl Mark {
+    /// Makes it last as if it had been set for at least so long.
+    pub fn lengthen(&mut self, last_ms: u64) {
+        let more_ms = last_ms.min(LAST_MS_MAX).saturating_sub(self.last_ms);
+        self.last_ms += more_ms;
+        self.until_ms = self
+            .until_ms
+            .saturating_add(more_ms + report_interval_ms(more_ms));
+    }
+
     /// Nodes report calls only now and then, so the mark also covers those until the next report.
     fn prolong(&mut self, now_ms: u64) {
         let life_ms = self.last_ms + report_interval_ms(self.last_ms);

@@ -31,6 +31,10 @@ fn pins_marks_and_the_key_of_placeholders_open_whole() {
             "{marks}{restored}"
         );
     }
+    let durations = copy_of("marks-last-1");
+    let beside_marks = dir.path().join("home/tollgate/wrap/marks-last.json");
+    fs::copy(durations.path().join("marks-last.json"), beside_marks).unwrap();
+    assert!(run("marks --wrap").contains("2025-03-04T14:00"));
     for diff in [
         told(&ask(&gate, &["server", "diff", "s"])),
         run("server diff --state state"),

@@ -1,7 +1,15 @@
 //! Marks and `after` (docs/src/marks.md).
 
 use serde_json::{Value, json};
-use support::{piped::Piped, program, setups::rules::code, tollgate_binary};
+use support::{
+    piped::Piped,
+    program, program_at,
+    setups::{
+        rules::{code, policy},
+        stored::OPENED_MS,
+    },
+    tollgate_binary,
+};
 
 #[test]
 fn all_wraps_of_a_user_share_their_marks() {
@@ -13,11 +21,7 @@ fn all_wraps_of_a_user_share_their_marks() {
     };
     let wrap = |name: &str, tools: Value| {
         let file = home.path().join(name);
-        std::fs::write(
-            &file,
-            support::setups::rules::policy(json!({ "tools": tools })).to_string(),
-        )
-        .unwrap();
+        std::fs::write(&file, policy(json!({ "tools": tools })).to_string()).unwrap();
         let server = ["--", tollgate_binary(), "demo", "server", "--stdio"];
         Piped::start(tollgate().args(["wrap", "--policy"]).arg(file).args(server)).initialized()
     };
@@ -48,4 +52,32 @@ fn all_wraps_of_a_user_share_their_marks() {
         .unwrap();
     assert!(cleared.status.success(), "{cleared:?}");
     assert_eq!(code(&mail.echo()), None);
+}
+
+#[test]
+fn a_wrap_that_reads_a_mark_lengthens_it_also_while_it_does_not_run() {
+    let home = tempfile::tempdir().unwrap();
+    let inbox = json!({ "tools": { "list_customers": { "marks": ["m"] } } });
+    let brief = json!({ "tools": { "echo": { "deny_if": [{ "after": ["m"] }] } } });
+    let long = json!({ "marks_last": "8h", "tools": brief["tools"] });
+    for (hour, name, keys, tool, expected) in [
+        (0, "mail", &long, "echo", None),
+        (1, "inbox", &inbox, "list_customers", None),
+        (7, "inbox", &inbox, "echo", None),
+        (13, "mail", &long, "echo", Some("rule")),
+        (23, "mail", &long, "echo", None),
+        (24, "mail", &brief, "echo", None),
+        (25, "inbox", &inbox, "list_customers", None),
+        (27, "mail", &brief, "echo", None),
+    ] {
+        let file = home.path().join(name);
+        std::fs::write(&file, policy(keys.clone()).to_string()).unwrap();
+        let mut command = program_at(tollgate_binary(), OPENED_MS + hour * 3_600_000);
+        command.env("XDG_STATE_HOME", home.path());
+        command.args(["wrap", "--policy"]).arg(file);
+        command.args(["--", tollgate_binary(), "demo", "server", "--stdio"]);
+        let mut wrap = Piped::start(&mut command).initialized();
+        assert_eq!(code(&wrap.call(tool, &json!({}))), expected, "hour {hour}");
+        wrap.finish();
+    }
 }

@@ -170,6 +170,7 @@ impl Gateway {
                 .as_ref()
                 .unwrap_or(&setup.state_directory);
             shared.marks = CallerMarks::new(MarkStore::in_directory(directory)).into();
+            shared.marks.store.share_durations(&setup.policy);
             shared.keep_pins_in(rules.pins);
             let _ = shared.pins.reporter.set(reporter(&setup.state_directory));
         }

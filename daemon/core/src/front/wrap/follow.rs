@@ -25,6 +25,7 @@ impl PolicyFollower {
             return;
         };
         shared.limiter.follow_in_directory(&policy);
+        shared.marks.store.share_durations(&policy);
         if let Some(trail) = shared
             .sole_client
             .as_ref()

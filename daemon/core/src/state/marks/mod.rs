@@ -3,6 +3,7 @@
 //! The table is in a [`MarkStore`], and `proto::marks` has its rules. [`CallerMarks`] adds what the node remembers to save writes:
 //! which marks it has just set, and in `reports`, when it last reported that a caller makes calls.
 
+mod durations;
 mod reports;
 mod sharers;
 mod store;

@@ -1,5 +1,6 @@
 //! Where marks are kept: in the cluster, or in one file for all `wrap`s of a user.
 
+use super::durations;
 use crate::{
     base::{clock, state_file::StateFile},
     state::storage::{Operation, Storage, StorageError},
@@ -14,8 +15,7 @@ use proto::{
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeSet, io, path::Path, time::Duration};
 
-pub(super) const NOT_UPGRADED: &str =
-    "the cluster keeps no marks before all of its voters are upgraded";
+const NOT_UPGRADED: &str = "the cluster keeps no marks before all of its voters are upgraded";
 const VERSION: u32 = 1;
 /// About the most marks in one list.
 const LISTED_MAX: usize = 2_000;
@@ -42,6 +42,14 @@ impl MarkStore {
 
     pub async fn read(&self, query: Query) -> Result<Page, String> {
         self.0.run(query).await.map_err(explain)
+    }
+
+    /// Like [`Self::read`]. `None`: the cluster keeps no marks yet.
+    pub(super) async fn read_if_kept(&self, query: Query) -> Result<Option<Page>, String> {
+        match self.0.run(query).await {
+            Err(StorageError::Cluster(Error::Member(MemberRefusal::Rules))) => Ok(None),
+            page => page.map(Some).map_err(explain),
+        }
     }
 
     pub(super) async fn change(&self, change: Change) -> Result<(), String> {
@@ -175,11 +183,12 @@ fn file(directory: &Path) -> StateFile {
     }
 }
 
-fn load(file: &StateFile) -> io::Result<Marks> {
-    let stored: Option<Stored> = file.read()?;
-    Ok(stored
-        .map(|stored| Marks::from_parts(stored.head, stored.callers))
-        .unwrap_or_default())
+fn load(directory: &Path) -> io::Result<Marks> {
+    let Some(mut stored) = file(directory).read::<Stored>()? else {
+        return Ok(Marks::default());
+    };
+    durations::lengthen(&mut stored.callers, directory)?;
+    Ok(Marks::from_parts(stored.head, stored.callers))
 }
 
 impl Operation for Query {
@@ -190,7 +199,7 @@ impl Operation for Query {
     }
 
     fn in_directory(self, directory: &Path) -> io::Result<Page> {
-        Ok(load(&file(directory))?.read(&self, clock::now().unix_ms))
+        Ok(load(directory)?.read(&self, clock::now().unix_ms))
     }
 }
 
@@ -208,7 +217,7 @@ impl Operation for Change {
             return Ok(Ok(()));
         }
         let _lock = file.lock()?;
-        let mut marks = load(&file)?;
+        let mut marks = load(directory)?;
         let before = marks.hash();
         let changed = marks.apply(&self, clock::now().unix_ms);
         if marks.hash() != before {
