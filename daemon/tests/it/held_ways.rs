@@ -100,6 +100,8 @@ fn a_client_of_2026_confirms_or_declines_on_every_way_in() {
         assert!(received(world, &agent, mark).is_none_or(|bodies| bodies.is_empty()));
         let done = echo(&mut agent, mark, Some(&question));
         assert!(text(&done).contains(mark), "{done}");
+        let again = echo(&mut agent, mark, Some(&question)).to_string();
+        assert!(again.contains("was used"), "one yes runs one call: {again}");
         let bodies = received(world, &agent, mark).unwrap_or_default();
         assert!(!bodies.concat().contains("inputResponses"), "{bodies:?}");
     });

@@ -26,6 +26,10 @@ pub struct Progress {
     /// How often the client was told to call again.
     round: u8,
     pub(super) confirmation: Option<(Fingerprint, Confirmation)>,
+    /// Random. It can be taken once, so that a state with the user's yes runs one call. A session's
+    /// question has none, since its state never leaves the gateway.
+    #[serde(default)]
+    confirmation_claim: Option<u128>,
     #[serde(default)]
     asked_ms: u64,
     /// The client has shown the form to nobody: it has declined at once, or has left the field out.
@@ -130,6 +134,16 @@ impl Progress {
         self.asked_ms = unix_ms;
         self.doubt.clone_from(&inquiry.doubt);
         self.confirmation = Some((inquiry.fingerprint, Confirmation::Asked));
+    }
+
+    pub fn note_confirmation_claim(&mut self, claim: u128) {
+        self.confirmation_claim = Some(claim);
+    }
+
+    /// The claim that must be taken before the call runs on its user's yes.
+    pub fn confirmation_claim(&self) -> Option<u128> {
+        self.confirmation_claim
+            .filter(|_| matches!(self.confirmation, Some((_, Confirmation::Accepted))))
     }
 
     /// Takes the result of the elicitation; `None`: the client answered with an error.

@@ -26,6 +26,7 @@ use crate::{
     },
     net::http_io::Response,
     rules::approvals::{GrantSeal, HELD_MAX, Settled, SpentApprovals, Waiter},
+    servers::sessions::Claims,
 };
 use bytes::Bytes;
 use proto::{
@@ -108,7 +109,7 @@ struct HeldRequest {
     /// It waits for approvers at the moment.
     is_waiting: Rc<Cell<bool>>,
     progress: Progress,
-    /// It has taken the claim of its server's question.
+    /// It has taken the claim of its server's question, or that of its user's confirmation.
     has_claim: bool,
     /// The rule that holds it, and whether the agent may not know that.
     rule: String,
@@ -324,22 +325,30 @@ impl HeldRequest {
         };
         self.is_waiting.set(false);
         let is_modern = self.protocol.era == Era::Modern;
+        let claims = shared
+            .sessions
+            .claims(&context.caller.grant.id, &context.caller.server);
         let (approval, inquiry, notice) = match settled {
-            Settled::Cleared(yes) => return Ok(Some(yes)),
+            Settled::Cleared(yes) if self.use_confirmation(&claims).await => return Ok(Some(yes)),
             Settled::Claim(claim)
-                if self.has_claim || take_claim(&shared, context, claim).await =>
+                if self.has_claim || claims.take_question(claim).await.is_some() =>
             {
                 self.has_claim = true;
                 return Ok(None);
             }
-            Settled::Claim(_) | Settled::WrongState => {
+            Settled::Cleared(_) | Settled::Claim(_) | Settled::WrongState => {
                 let reply = wrong_state(&self.id);
                 return Err(Step::Reply(self.reply(context, None, reply)));
             }
             Settled::Confirm(inquiry) if !is_modern => {
                 return Err(Step::Confirm(inquiry.clone().into()));
             }
-            Settled::Confirm(inquiry) => (None, Some(inquiry), inquiry.unanswered()),
+            Settled::Confirm(inquiry) => {
+                let claim = u128::from_le_bytes(clock::random());
+                claims.note_confirmation(claim);
+                self.progress.note_confirmation_claim(claim);
+                (None, Some(inquiry), inquiry.unanswered())
+            }
             Settled::Open(id, notice) if is_modern && place.is_some() => (Some(id), None, notice),
             Settled::Open(id, notice) => {
                 return Err(Step::Reply(self.tell(
@@ -372,6 +381,15 @@ impl HeldRequest {
             }
             None => self.tell(context, approval, &notice, call.hides_rule),
         }))
+    }
+
+    /// Returns false if the call rests on a confirmation that another request may have used.
+    async fn use_confirmation(&mut self, claims: &Claims) -> bool {
+        let Some(claim) = self.progress.confirmation_claim() else {
+            return true;
+        };
+        self.has_claim = self.has_claim || claims.take_confirmation(claim).await;
+        self.has_claim
     }
 
     /// The tool by its server's own name.
@@ -473,14 +491,6 @@ async fn send(
         yes.release().await;
     }
     attempt
-}
-
-/// Takes the claim of a server's question to an approved call. Of all nodes that try, one gets it.
-async fn take_claim(shared: &SharedState, context: &RequestContext, claim: u128) -> bool {
-    let claims = shared
-        .sessions
-        .claims(&context.caller.grant.id, &context.caller.server);
-    claims.take_question(claim).await.is_some()
 }
 
 /// A place among the calls that this node holds.

@@ -29,6 +29,8 @@ const CONCLUDED_LIFE_MS: u64 = 3_600_000;
 /// The first byte of the value for such a call. The name of its tool follows.
 const RUNNING: u8 = b'+';
 const CONCLUDED: u8 = b'-';
+/// The longest `expires` of a confirmation.
+const CONFIRMATION_LIFE_MS: u64 = 24 * 3_600_000;
 /// How long a link leads to the server that gave it.
 const LINK_LIFE_MS: u64 = 3_600_000;
 /// How long a name stays its server's after it was last confirmed.
@@ -270,6 +272,23 @@ impl Claims {
             Some((written(&calls), newest))
         };
         patiently(async || self.change(key, QUESTION_LIFE_MS, taken).await).await
+    }
+
+    /// Notes in the background that a client's user is asked to confirm a call.
+    pub(crate) fn note_confirmation(&self, claim: u128) {
+        let claims = self.clone();
+        let key = self.key("confirmation", &claim.to_le_bytes());
+        spawn(async move {
+            let noted = claims.change(key, CONFIRMATION_LIFE_MS, |_| Some((vec![RUNNING], ())));
+            let _ = timeout(NOTE_WAIT, noted).await;
+        });
+    }
+
+    /// Uses up the answer to that question. Of all nodes that try, one gets it.
+    pub(crate) async fn take_confirmation(&self, claim: u128) -> bool {
+        let key = self.key("confirmation", &claim.to_le_bytes());
+        let taken = |value: &[u8]| Some((vec![CONCLUDED], *value.first()?));
+        patiently(async || self.change(key, CONCLUDED_LIFE_MS, taken).await).await == Some(RUNNING)
     }
 
     /// Notes in the background that a session has so many more open questions. A question, its answer and the call that waits for
