@@ -42,6 +42,8 @@ pub struct Shape<'s> {
     /// The members that are not listed. A map has only those.
     pub others: Option<ShapeId>,
     pub is_map: bool,
+    /// What the names of its members must be.
+    pub keys: Option<ShapeId>,
     /// The first elements of a tuple, and all further elements.
     pub prefix: Vec<ShapeId>,
     pub items: Option<ShapeId>,

@@ -14,6 +14,7 @@ pub(super) struct Part<'s> {
     pub properties: Option<Vec<(Cow<'s, str>, Value<'s>)>>,
     pub required: Vec<Cow<'s, str>>,
     pub others: Option<Value<'s>>,
+    pub keys: Option<Value<'s>>,
     pub prefix: Vec<Value<'s>>,
     pub items: Option<Value<'s>>,
     /// A value fulfils one subschema of each list. A reference is a list of one.
@@ -46,6 +47,7 @@ impl<'s> Part<'s> {
                 (b"additionalProperties", Type::Object | Type::Bool) => {
                     part.others = Some(value).filter(|others| others.as_bool() != Some(false));
                 }
+                (b"propertyNames", Type::Object) => part.keys = Some(value),
                 (b"prefixItems" | b"items", Type::Array) => part.prefix.extend(value.elements()),
                 (b"items", Type::Object | Type::Bool) => part.items = Some(value),
                 (b"$ref", Type::String) => {

@@ -90,6 +90,7 @@ impl<'s> Reader<'s> {
             is_certain: certain.is_some(),
             members: self.members(&parts, depth + 1)?,
             others: self.inner(&parts, Type::Object, depth + 1, |part| part.others),
+            keys: self.inner(&parts, Type::Object, depth + 1, |part| part.keys),
             items: self.inner(&parts, Type::Array, depth + 1, |part| part.items),
             ..Shape::default()
         };

@@ -62,6 +62,13 @@ pub(super) fn read(root: &Value) -> Option<Vec<Argument>> {
         for member in all.filter(|member| seen.insert((member.shape, nesting))) {
             members.entry(&member.name).or_default().push(member.shape);
         }
+        // The listed keys of a map may select what is done, as in `{"delete": [7]}`.
+        let keys = object.iter().filter_map(|shape| shape.keys);
+        let keys = reader.with_elements(keys.filter(|id| seen.insert((*id, nesting))).collect())?;
+        if keys.iter().any(|shape| shape.values().next().is_some()) {
+            let selector = reader.argument("action", &keys, Nesting::InList)?;
+            (arguments.len() < ARGUMENTS_MAX).then(|| arguments.push(selector))?;
+        }
         for (key, ids) in members {
             let shapes = reader.with_elements(ids)?;
             let argument = reader.argument(key, &shapes, nesting)?;

@@ -71,6 +71,23 @@ fn a_harmful_value_inside_another_counts_for_every_call() {
 }
 
 #[test]
+fn a_harmful_key_of_a_map_counts_for_every_call() {
+    for (key, is_harmful) in [("delete", true), ("latest", false)] {
+        let keys = json!({ "enum": ["list", key] });
+        for spelling in [keys.clone(), json!({ "$ref": "#/$defs/Key" })] {
+            let map = json!({ "type": "object", "propertyNames": spelling });
+            let mut runs = tool("list_runs", "Lists runs.", json!({ "ids": map }));
+            runs.input_schema["$defs"] = json!({ "Key": keys });
+            assert_eq!(
+                waits(&runs, json!({ "ids": { key: 7 } })),
+                is_harmful,
+                "{runs:?}"
+            );
+        }
+    }
+}
+
+#[test]
 fn a_tool_whose_schema_cannot_be_read_has_no_class_and_waits() {
     let runs = tool(
         "list_runs",
