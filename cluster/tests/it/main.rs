@@ -11,6 +11,7 @@ mod harness;
 mod join;
 mod layers;
 mod newer;
+mod partition;
 mod several;
 mod three;
 mod transport;

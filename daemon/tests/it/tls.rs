@@ -268,6 +268,25 @@ fn an_http2_connection_stays_open_between_requests_whatever_frames_come() {
 }
 
 #[test]
+fn a_head_that_never_comes_counts_for_its_bound_in_both_protocols() {
+    let _simulation = Simulation::beside_processes();
+    let dir = tempfile::tempdir().unwrap();
+    let authority = authority("server");
+    write(dir.path(), &authority);
+    let config = config("http://127.0.0.1:1/mcp", dir.path(), &new_token(), "");
+    for (protocol, beginning) in [
+        ("http/1.1", "GET /"),
+        ("h2", "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"),
+    ] {
+        let gate = Gate::start(&format!("{config}bounds: {{ header_timeout: 5s }}\n"));
+        let mut stream = connect_with(&gate, &authority, None, &[protocol.as_bytes()]).unwrap();
+        stream.get_mut().write_all(beginning.as_bytes()).unwrap();
+        pause(std::time::Duration::from_secs(6));
+        eventually(protocol, || gate.log().contains("bounds.header_timeout"));
+    }
+}
+
+#[test]
 fn an_http2_client_is_sent_away_with_its_next_reply_once_the_gateway_drains() {
     const GOAWAY: u8 = 7;
     let (upstream, token, dir) = (upstream(), new_token(), tempfile::tempdir().unwrap());
@@ -345,22 +364,16 @@ fn an_http2_client_that_takes_no_byte_of_its_replies_holds_nothing_past_the_dead
             ("mcp-name", tool),
         ]);
         let body = Client::modern_body("tools/call", json!({ "name": tool, "arguments": {} }));
-        let mut stream = send(&call, body.to_string().as_bytes());
+        let stream = send(&call, body.to_string().as_bytes());
         let line = gate.audit(1, |line| line["tool"] == tool).pop().unwrap();
         assert_eq!(line["status"], 200, "{line}");
-        let began = clock::instant();
         pause(std::time::Duration::from_secs(3));
-        let _ = stream.read_to_end(&mut Vec::new());
-        assert!(
-            clock::since(began) < PATIENCE / 2,
-            "the connection of {tool} stands"
-        );
+        let _ = MustEnd::new(stream).read_to_end(&mut Vec::new());
     }
-    let mut stream = send(&head("GET", "/healthz"), b"");
-    let (mut rest, began) = (Vec::new(), clock::instant());
+    let stream = send(&head("GET", "/healthz"), b"");
+    let mut rest = Vec::new();
     pause(std::time::Duration::from_secs(3));
-    let _ = stream.read_to_end(&mut rest);
-    assert!(clock::since(began) < PATIENCE / 2, "the connection stands");
+    let _ = MustEnd::new(stream).read_to_end(&mut rest);
     assert!(
         !rest.windows(3).any(|part| part == b"ok\n"),
         "the window was not respected"

@@ -8,6 +8,9 @@ use support::{
     *,
 };
 
+/// Longer than the nodes' `freshness_max`.
+const STALE_AFTER: Duration = Duration::from_millis(1_100);
+
 /// The server `s`, the policy `q` and the grant `of-file` in every node's files.
 fn files(upstream: &str, own: &Token) -> String {
     // Waiting for a grant asks with it over and over.
@@ -68,32 +71,26 @@ fn what_is_put_or_revoked_on_one_node_holds_on_all_and_a_node_that_is_cut_off_de
         401,
         "in force where it was asked"
     );
-    let began = clock::instant();
+    pause(STALE_AFTER);
     for node in &nodes {
+        let reply = node.call("t", &first);
+        assert!(reply.status == 401 || reply.denial().is_some(), "{reply:?}");
         eventually("it is refused everywhere", || {
             node.call("t", &first).status == 401
         });
     }
-    eprintln!("revoked on all nodes within {:?}", clock::since(began));
-    assert!(clock::since(began) < Duration::from_secs(5));
     assert_eq!(nodes[0].call("t", &second).status, 200);
 
     // Nobody is left to vouch for anything: grants of the log end with their freshness, those of the files do not.
     nodes[1].kill();
     nodes[2].kill();
-    let began = clock::instant();
+    pause(STALE_AFTER);
     for at in [0, 3] {
         let node = &nodes[at];
-        eventually("grants of the log are refused", || {
-            node.call("t", &second).denial().as_deref() == Some("unreachable")
-        });
+        let denial = node.call("t", &second).denial();
+        assert_eq!(denial.as_deref(), Some("unreachable"));
         assert_eq!(node.call("s", &own).denial(), None, "files go on");
     }
-    eprintln!(
-        "refused within {:?} of the majority's end",
-        clock::since(began)
-    );
-    assert!(clock::since(began) < Duration::from_secs(10));
     let list = nodes[0]
         .gate()
         .client("t", &second)

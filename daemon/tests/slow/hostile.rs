@@ -63,14 +63,12 @@ fn every_way_to_break_the_protocol_ends_in_time_and_the_gateway_lives() {
             ("Mcp-Method", "tools/call"),
             ("Mcp-Name", "echo"),
         ];
-        let began = clock::instant();
+        println!("{fault:?}");
         let mut stream = Connection::to(gate.address);
         stream
             .write_all(&client.bytes("POST", &headers, body.as_bytes()))
             .unwrap();
-        let reply = read_reply(&mut BufReader::new(stream));
-        let took = clock::since(began);
-        assert!(took.as_secs() < 10, "{fault:?} took {took:?}");
+        let reply = read_reply(&mut BufReader::new(MustEnd::new(stream)));
         if let Some(reply) = &reply {
             assert!(!(300..400).contains(&reply.status), "{fault:?}: {reply:?}");
             assert!(

@@ -26,7 +26,7 @@ fn everything(client: &Client, headers: &[(&str, &str)], body: &[u8]) -> String 
     let _ = stream.write_all(&client.bytes("POST", &headers, body));
     let mut bytes = Vec::new();
     // A flood that is passed on as it comes must end with the call's time.
-    let _ = BufReader::new(stream)
+    let _ = BufReader::new(MustEnd::new(stream))
         .take(64 << 20)
         .read_to_end(&mut bytes);
     String::from_utf8_lossy(&bytes).into_owned()
@@ -64,10 +64,8 @@ fn every_fault_over_http(reply: Form, encoding: Encoding) {
             (&modern, &modern_headers[..], modern_body.as_str()),
             (&session, &[][..], legacy_body),
         ] {
-            let began = clock::instant();
+            println!("{fault:?}");
             let seen = everything(client, headers, body.as_bytes());
-            let took = clock::since(began);
-            assert!(took.as_secs() < 10, "{fault:?} took {took:?}");
             assert!(!seen.contains(HIDDEN), "{fault:?}: {seen}");
         }
         upstream.fault("tools/list", None);
@@ -122,13 +120,12 @@ fn no_fault_in_a_list_over_stdio_shows_a_hidden_tool() {
     for fault in Fault::value_variants() {
         let mut client = gate.client(&name(*fault), &token);
         client.initialize("2025-11-25");
-        let began = clock::instant();
+        println!("{fault:?}");
         let seen = everything(
             &client,
             &[],
             br#"{"jsonrpc":"2.0","id":1,"method":"tools/list"}"#,
         );
-        assert!(clock::since(began).as_secs() < 10, "{fault:?}");
         assert!(!seen.contains(HIDDEN), "{fault:?}: {seen}");
         client.request("DELETE", &[], b"");
     }

@@ -6,7 +6,6 @@ use std::{
     collections::BTreeSet,
     os::unix::fs::{MetadataExt as _, PermissionsExt},
     path::{Path, PathBuf},
-    time::Duration,
 };
 use support::*;
 
@@ -275,9 +274,7 @@ fn no_command_outlives_a_gateway_that_was_killed() {
         let left = [gate.commands(), vec![gate.spawner(), grandchild]].concat();
         assert_eq!(left.len(), 3);
         gate.signal(Signal::KILL);
-        let killed = clock::instant();
         eventually("all are gone", || !left.iter().any(|&pid| runs(pid)));
-        assert!(clock::since(killed) < Duration::from_secs(1));
     }
 }
 

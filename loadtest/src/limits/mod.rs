@@ -329,3 +329,18 @@ fn evaluate(
         sentence,
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_guard_grows_by_the_most_that_any_clock_can_be_off() {
+        let mut clocks: [preflight::Clock; 2] = Default::default();
+        assert_eq!(guard(&clocks), 500);
+        // This clock is between 90 and 110 ms ahead.
+        clocks[1].add_date(6, 6_889, 6_890);
+        clocks[1].add_date(7, 6_909, 6_910);
+        assert_eq!(guard(&clocks), 610);
+    }
+}

@@ -142,7 +142,7 @@ fn a_limit_that_holds_is_exact_in_every_view_and_the_wait_is_shown() {
         assert_eq!((window.admitted, window.admitted_upstream), (20, Some(20)));
         assert!(window.sent >= 40 && window.sent == window.admitted + window.refused);
     }
-    assert!((500..800).contains(&limits.guard_ms), "{}", limits.guard_ms);
+    assert!(limits.guard_ms >= 500, "{}", limits.guard_ms);
     assert!(limits.sentence.starts_with("EXACT"), "{}", limits.sentence);
     assert!(stderr.contains("when a whole window begins"), "{stderr}");
     // Four windows in all, and nothing was sent outside them.

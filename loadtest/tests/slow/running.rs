@@ -6,7 +6,7 @@ use std::{
     process::{Command, Stdio},
     time::Duration,
 };
-use support::eventually;
+use support::{PATIENCE, eventually, poll};
 use test_server::{Behavior, Delay, Eras, Options};
 
 #[test]
@@ -93,20 +93,32 @@ fn a_session_that_the_server_forgot_is_replaced() {
 
 #[test]
 fn http2_carries_many_requests_on_few_connections() {
-    let server = start(Options {
-        http2: true,
-        behavior: Behavior {
-            delay: Delay::Fixed(Duration::from_millis(500)),
-            ..Behavior::default()
-        },
-        ..Options::default()
-    });
-    let round = measured(
-        &server,
-        &words("--http2 --count 96 --workers 32 --connections 2 --threads 1"),
-    );
+    let answering_after = |delay| {
+        start(Options {
+            http2: true,
+            behavior: Behavior {
+                delay: Delay::Fixed(delay),
+                ..Behavior::default()
+            },
+            ..Options::default()
+        })
+    };
+    let load = words("--http2 --count 96 --workers 32 --connections 2 --threads 1");
+    let round = measured(&answering_after(Duration::from_millis(500)), &load);
     assert_eq!(count(&round, Class::Ok), 96, "{:?}", round.samples);
     assert_eq!(round.connects, 2);
-    // One at a time on each connection, they could not take less.
-    assert!(round.seconds < 24.0, "{}", round.seconds);
+
+    // This server answers no call, so all that it has received are in flight together.
+    let silent = answering_after(Duration::from_secs(3_600));
+    let mut child = Command::new(env!("CARGO_BIN_EXE_tollgate-loadtest"))
+        .args(["run", &silent.url(), "--warm-up", "0s", "--timeout", "60s"])
+        .args(load)
+        .stderr(Stdio::null())
+        .spawn()
+        .unwrap();
+    let received = || silent.recorder().total();
+    poll(PATIENCE, || (received() >= 32).then_some(()));
+    child.kill().unwrap();
+    child.wait().unwrap();
+    assert_eq!(received(), 32);
 }

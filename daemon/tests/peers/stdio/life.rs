@@ -1,6 +1,6 @@
 //! How children are started, bounded and ended.
 
-use super::{is_stream, start, until, within};
+use super::{HUNG_AFTER, is_stream, patiently, start, until};
 use daemon::{
     bounds::Bounds,
     upstream::{Error, ErrorKind, stdio::Process},
@@ -13,9 +13,26 @@ use std::{
     time::Duration,
 };
 use support::{
-    clock, runs,
+    runs,
     setups::stdio::{call, name, pool, request, result, target},
 };
+use tokio::{task::spawn_blocking, time};
+
+/// Waits for something that must need no timer. The test's paused clock stands still meanwhile,
+/// because Tokio does not advance it while a blocking task runs.
+async fn without_timers(what: impl Future<Output = ()>) {
+    let (_waiting, ended) = std::sync::mpsc::channel::<()>();
+    tokio::select! {
+        () = what => {}
+        _ = spawn_blocking(move || ended.recv_timeout(HUNG_AFTER)) => panic!("it waits for a timer"),
+    }
+}
+
+/// Gives real processes some time, which a paused clock does not count.
+async fn let_processes_run() {
+    let pause = spawn_blocking(|| std::thread::sleep(Duration::from_millis(100)));
+    pause.await.unwrap();
+}
 
 /// A server that says and opens nothing by itself.
 fn silent() -> StdioTarget {
@@ -160,18 +177,20 @@ def handle(m):
         let pids = result(&process, 1, "spawn").await;
         let pids: Vec<u32> = serde_json::from_value(pids).unwrap();
         assert!(pids.iter().all(|&pid| runs(pid)));
-        let began = clock::instant();
-        if by_drop {
-            drop(process);
-        } else {
-            within(5, process.end()).await;
-            assert!(process.has_ended());
-        }
-        until(|| pool.processes() == 0 && !pids.iter().any(|&pid| runs(pid))).await;
-        assert!(
-            clock::since(began) < Duration::from_secs(2),
-            "nobody had to wait"
-        );
+        time::pause();
+        without_timers(async {
+            if by_drop {
+                drop(process);
+            } else {
+                process.end().await;
+                assert!(process.has_ended());
+            }
+            while pool.processes() > 0 || pids.iter().any(|&pid| runs(pid)) {
+                let_processes_run().await;
+            }
+        })
+        .await;
+        time::resume();
     }
 }
 
@@ -185,11 +204,13 @@ def handle(m):
     let pool = pool();
     let process = start(&pool, script).await;
     let pid = result(&process, 1, "pid").await.as_u64().unwrap() as u32;
-    let began = clock::instant();
-    within(10, process.end()).await;
+    time::pause();
+    let early = time::timeout(Duration::from_millis(3_900), process.end()).await;
+    let_processes_run().await;
+    assert!(early.is_err() && runs(pid), "it has four seconds to end");
+    time::sleep(Duration::from_millis(200)).await;
+    without_timers(process.end()).await;
     assert!(!runs(pid));
-    let took = clock::since(began).as_millis();
-    assert!((3_900..5_500).contains(&took), "{took} ms");
 }
 
 #[tokio::test]
@@ -201,13 +222,13 @@ def handle(m):
     let process = start(&pool, script).await;
     let waits = call(&process, 1, "wait");
     let dies = call(&process, 2, "die");
-    let (waits, dies) = within(5, async { tokio::join!(waits, dies) }).await;
+    let (waits, dies) = patiently(async { tokio::join!(waits, dies) }).await;
     for outcome in [waits, dies] {
         let error = outcome.unwrap_err();
         assert_eq!(error.kind, ErrorKind::Protocol);
         assert!(!error.unsent);
     }
-    within(1, process.ended()).await;
+    patiently(process.ended()).await;
     let error = call(&process, 3, "late").await.unwrap_err();
     assert_eq!(error.kind, ErrorKind::SessionGone);
     assert!(error.unsent);
@@ -235,7 +256,7 @@ async fn a_command_that_keeps_dying_must_pause() {
     dead.command = vec!["false".into()];
     for round in 1..=2u64 {
         let process = pool.start(&name(), &dead, &bounds).await.unwrap();
-        within(5, process.ended()).await;
+        patiently(process.ended()).await;
         until(|| pool.processes() == 0).await;
         let error = pool.start(&name(), &dead, &bounds).await.unwrap_err();
         assert_eq!(error.kind, ErrorKind::Connect);
@@ -245,7 +266,7 @@ async fn a_command_that_keeps_dying_must_pause() {
             detail.contains(&format!("{round} failed starts in a row")),
             "{detail}"
         );
-        tokio::time::sleep(Duration::from_millis(510 * round)).await;
+        time::sleep(Duration::from_millis(510 * round)).await;
     }
     let mut missing = target("");
     missing.command = vec!["/nowhere/to/be/found".into()];
@@ -287,7 +308,7 @@ async fn processes_are_bounded_for_a_server_and_in_all() {
     );
     first.end().await;
     let _third = pool.start(&c, &one, &bounds).await.unwrap();
-    within(7, pool.close()).await;
+    patiently(pool.close()).await;
     assert_eq!(pool.processes(), 0);
     assert_eq!(
         kind(pool.start(&a, &one, &bounds).await),
@@ -312,7 +333,7 @@ async fn a_child_that_reads_nothing_is_given_up() {
     let second = process
         .channel
         .post(request(json!(2), "echo", long, 10_000));
-    let (first, second) = within(5, async { tokio::join!(first, second) }).await;
+    let (first, second) = patiently(async { tokio::join!(first, second) }).await;
     let (first, second) = (first.unwrap_err(), second.unwrap_err());
     assert_eq!((first.kind, first.unsent), (ErrorKind::Protocol, false));
     assert!(first.detail.contains("read none"), "{}", first.detail);
@@ -347,7 +368,7 @@ fn a_process_serves_other_runtimes_than_its_own() {
         // The runtime that it lives on stops: the child must not outlive it.
         stop.send(()).unwrap();
         until(|| !runs(pid)).await;
-        within(1, process.end()).await;
+        patiently(process.end()).await;
     });
     home.join().unwrap();
 }

@@ -1,6 +1,6 @@
 //! The memory for what a process sends, and for what it has not read yet.
 
-use super::{all, start, until, within};
+use super::{all, patiently, start, until};
 use daemon::{bounds::Bounds, budget::ByteBudget};
 use proto::id::GrantId;
 use serde_json::json;
@@ -44,7 +44,7 @@ async fn holds_only_a_part_of_ten_replies(first: &str) {
     let held = budget.held();
     assert!((2 * MIB..=5 * MIB).contains(&held), "{held} of 10 MiB");
     for response in responses {
-        let replies = within(20, all(response.unwrap())).await;
+        let replies = patiently(all(response.unwrap())).await;
         assert_eq!(replies[0]["result"]["it"].as_str().unwrap().len(), MIB);
     }
     until(|| budget.held() == 0).await;
@@ -70,7 +70,7 @@ def handle(m):
     let counted = until(|| budget.held() > 3 << 20);
     let (responses, ()) = tokio::join!(futures_util::future::join_all(calls), counted);
     for response in responses {
-        within(20, all(response.unwrap())).await;
+        patiently(all(response.unwrap())).await;
     }
     assert_eq!(budget.held(), 0);
 }

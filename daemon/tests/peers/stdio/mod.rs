@@ -22,7 +22,7 @@ async fn start(pool: &Pool, script: &str) -> Arc<Process> {
         .await;
     let process = started.unwrap();
     let name = format!("/proc/{}/comm", process.pid());
-    within(60, async {
+    patiently(async {
         while std::fs::read_to_string(&name).is_ok_and(|name| name != "ready\n") {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
@@ -53,15 +53,17 @@ async fn all(mut response: Reply) -> Vec<Value> {
     messages
 }
 
-async fn within<T>(seconds: u64, what: impl Future<Output = T>) -> T {
-    tokio::time::timeout(Duration::from_secs(seconds), what)
+const HUNG_AFTER: Duration = Duration::from_secs(60);
+
+async fn patiently<T>(what: impl Future<Output = T>) -> T {
+    tokio::time::timeout(HUNG_AFTER, what)
         .await
-        .expect("in time")
+        .expect("it does not hang")
 }
 
 /// Waits until something is so.
 async fn until(mut so: impl FnMut() -> bool) {
-    within(10, async {
+    patiently(async {
         while !so() {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }

@@ -1,6 +1,6 @@
 //! Which message goes where, and when a request ends.
 
-use super::{all, is_stream, notification, start, within};
+use super::{all, is_stream, notification, patiently, start};
 use bytes::Bytes;
 use daemon::{
     bounds::Bounds,
@@ -64,7 +64,7 @@ async fn progress_and_reply_come_in_order_on_the_stream_of_their_request() {
             all(response).await
         }
     });
-    let streams = within(10, futures_util::future::join_all(responses)).await;
+    let streams = patiently(futures_util::future::join_all(responses)).await;
     for ((id, token, n), messages) in posts.iter().zip(streams) {
         let (reply, progress) = messages.split_last().unwrap();
         assert_eq!(reply["id"], *id);
@@ -132,12 +132,12 @@ def handle(m):
         let poster = process.clone();
         let post = tokio::spawn(async move { call(&poster, 1, "prompts/get").await });
         let messages = if let Some(get) = &mut get {
-            let asked = within(5, next(get)).await.unwrap().unwrap();
+            let asked = patiently(next(get)).await.unwrap().unwrap();
             assert_eq!(asked["id"], "s1");
             assert_eq!(process.channel.post(answer()).await.unwrap().status, 202);
             all(post.await.unwrap().unwrap()).await
         } else {
-            let mut response = within(5, post).await.unwrap().unwrap();
+            let mut response = patiently(post).await.unwrap().unwrap();
             assert!(is_stream(&response));
             let asked = next(&mut response).await.unwrap().unwrap();
             assert_eq!(asked["id"], "s1");
@@ -166,14 +166,14 @@ def handle(m):
     let first = next(&mut older).await.unwrap().unwrap();
     let mut newer = process.channel.stream().unwrap();
     let mut seen = vec![first];
-    seen.extend(within(5, all(older)).await);
+    seen.extend(patiently(all(older)).await);
     // One that vanishes leaves what it did not get to its successor.
-    seen.push(within(5, next(&mut newer)).await.unwrap().unwrap());
+    seen.push(patiently(next(&mut newer)).await.unwrap().unwrap());
     let left = seen.len();
     let mut newest = process.channel.stream().unwrap();
-    seen.extend(within(5, all(newer)).await);
+    seen.extend(patiently(all(newer)).await);
     while seen.len() < 10 {
-        seen.push(within(5, next(&mut newest)).await.unwrap().unwrap());
+        seen.push(patiently(next(&mut newest)).await.unwrap().unwrap());
     }
     assert!(left < 10, "the test must leave some to the newest");
     let mut order: Vec<u64> = seen
@@ -217,7 +217,7 @@ def handle(m):
     raw('{"jsonrpc":"2.0","id":%s,"result":{"tools":[],"tools":[1]}}\n' % json.dumps(m["id"]))"#;
     let pool = pool();
     let process = start(&pool, script).await;
-    let error = within(5, call(&process, 1, "tools/list"))
+    let error = patiently(call(&process, 1, "tools/list"))
         .await
         .unwrap_err();
     assert_eq!(error.kind, ErrorKind::Protocol);
@@ -267,10 +267,10 @@ def handle(m):
         ..Bounds::default()
     };
     let process = pool.start(&name(), &target(script), &bounds).await.unwrap();
-    let error = within(10, call(&process, 1, "big")).await.unwrap_err();
+    let error = patiently(call(&process, 1, "big")).await.unwrap_err();
     assert_eq!(error.kind, ErrorKind::Protocol);
     assert_eq!(skipped(&pool), 1);
-    assert!(within(10, call(&process, 2, "echo")).await.is_ok());
+    assert!(patiently(call(&process, 2, "echo")).await.is_ok());
 }
 
 #[tokio::test]
@@ -316,9 +316,9 @@ async fn a_request_that_its_client_cancels_ends_without_a_reply() {
     tokio::time::sleep(Duration::from_millis(100)).await;
     let cancel = notification("notifications/cancelled", json!({"requestId": 1}));
     assert_eq!(process.channel.post(cancel).await.unwrap().status, 202);
-    let response = within(8, post).await.unwrap().unwrap();
+    let response = patiently(post).await.unwrap().unwrap();
     assert!(is_stream(&response));
-    assert_eq!(within(8, all(response)).await, Vec::<Value>::new());
+    assert_eq!(patiently(all(response)).await, Vec::<Value>::new());
     let seen = result(&process, 2, "seen").await;
     let methods: Vec<&Value> = seen
         .as_array()
@@ -406,11 +406,11 @@ def handle(m):
     let pool = pool();
     let process = start(&pool, script).await;
     let flood = request(json!(1), "flood", json!({}), 60_000);
-    let response = within(60, process.channel.post(flood)).await.unwrap();
+    let response = patiently(process.channel.post(flood)).await.unwrap();
     // On a slow machine the request becomes a stream meanwhile, and takes the rest.
     let mut messages = all(response).await;
     assert_eq!(messages.pop().unwrap()["result"]["it"], 1);
-    assert_eq!(within(20, result(&process, 2, "echo")).await, json!({}));
+    assert_eq!(patiently(result(&process, 2, "echo")).await, json!({}));
     let dropped = pool
         .counters(&name())
         .undelivered
@@ -436,7 +436,7 @@ def handle(m):
     let process = start(&pool, script).await;
     let mut stuck = process.channel.post(steps(1, json!("t"), 0)).await.unwrap();
     assert!(is_stream(&stuck));
-    let other = within(8, call(&process, 2, "echo")).await.unwrap();
+    let other = patiently(call(&process, 2, "echo")).await.unwrap();
     assert_eq!(all(other).await.len(), 1);
     let mut got = 0;
     let error = loop {

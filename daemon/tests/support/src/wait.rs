@@ -6,8 +6,9 @@
 use crate::simulation::{self, skipping};
 use platform::{clock, simulated};
 use std::{
+    io::{self, ErrorKind, Read},
     sync::LazyLock,
-    time::{Duration, SystemTime, UNIX_EPOCH},
+    time::{Duration, Instant, SystemTime, UNIX_EPOCH},
 };
 
 /// How long anything may take before a test gives up. In a simulation this is simulated time.
@@ -131,4 +132,33 @@ pub fn eventually(what: &str, check: impl FnMut() -> bool) {
 pub fn within(patience: Duration, what: &str, mut check: impl FnMut() -> bool) {
     let found = poll(patience, || check().then_some(()));
     assert!(found.is_some(), "it never came to this: {what}");
+}
+
+/// A connection that the gateway must answer or close. Giving up on it fails the test, since the
+/// reader would take a read that timed out for a closed connection.
+pub struct MustEnd<R> {
+    connection: R,
+    began: Instant,
+}
+
+impl<R> MustEnd<R> {
+    pub fn new(connection: R) -> Self {
+        Self {
+            connection,
+            began: clock::instant(),
+        }
+    }
+}
+
+impl<R: Read> Read for MustEnd<R> {
+    fn read(&mut self, bytes: &mut [u8]) -> io::Result<usize> {
+        assert!(
+            clock::since(self.began) < PATIENCE,
+            "the reply does not end"
+        );
+        self.connection.read(bytes).inspect_err(|error| {
+            let is_silent = matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut);
+            assert!(!is_silent, "the connection stays open and silent");
+        })
+    }
 }

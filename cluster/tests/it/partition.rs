@@ -1,5 +1,9 @@
 //! A network partition, made by a relay that can drop all datagrams.
 
+use crate::{
+    harness::run,
+    transport::{MADE_MS, PATIENCE},
+};
 use cluster::{
     tls::Authority,
     transport::{Event, Incoming, Members, Peer, Transport, TransportBounds, TransportSettings},
@@ -13,15 +17,11 @@ use std::{
         Arc,
         atomic::{AtomicBool, Ordering},
     },
-    thread,
     time::Duration,
 };
 use tempfile::TempDir;
 use tokio::time::{sleep, timeout};
 
-const MADE_MS: u64 = 1_785_230_400_000;
-const PATIENCE: Duration = Duration::from_secs(20);
-/// Some tenths of a second, with a margin for a busy machine.
 const SOON: Duration = Duration::from_secs(3);
 const A: NodeId = NodeId(1);
 const B: NodeId = NodeId(2);
@@ -30,61 +30,36 @@ const B: NodeId = NodeId(2);
 struct Relay {
     address: SocketAddr,
     cut: Arc<AtomicBool>,
-    over: Arc<AtomicBool>,
 }
 
 impl Relay {
-    fn to(voter: SocketAddr) -> Self {
-        let outside = UdpSocket::bind("127.0.0.1:0").unwrap();
-        let inside = UdpSocket::bind("127.0.0.1:0").unwrap();
-        inside.connect(voter).unwrap();
+    async fn to(voter: SocketAddr) -> Self {
+        let socket = tokio::net::UdpSocket::bind("127.0.0.1:0").await.unwrap();
         let relay = Self {
-            address: outside.local_addr().unwrap(),
+            address: socket.local_addr().unwrap(),
             cut: Arc::default(),
-            over: Arc::default(),
         };
-        let requester = Arc::new(std::sync::Mutex::new(None));
-        for (from, to, is_out) in [
-            (
-                outside.try_clone().unwrap(),
-                inside.try_clone().unwrap(),
-                true,
-            ),
-            (inside, outside, false),
-        ] {
-            from.set_read_timeout(Some(Duration::from_millis(50)))
-                .unwrap();
-            let (cut, over, requester) = (relay.cut.clone(), relay.over.clone(), requester.clone());
-            thread::spawn(move || {
-                let mut bytes = [0; 65_536];
-                while !over.load(Ordering::Relaxed) {
-                    let Ok((length, source)) = from.recv_from(&mut bytes) else {
-                        continue;
-                    };
-                    if cut.load(Ordering::Relaxed) {
-                        continue;
-                    }
-                    let _ = if is_out {
-                        *requester.lock().unwrap() = Some(source);
-                        to.send(&bytes[..length])
-                    } else {
-                        let requester = requester.lock().unwrap().unwrap_or(source);
-                        to.send_to(&bytes[..length], requester)
-                    };
+        let cut = relay.cut.clone();
+        tokio::spawn(async move {
+            let mut bytes = vec![0; 65_536];
+            let mut requester = None;
+            while let Ok((length, source)) = socket.recv_from(&mut bytes).await {
+                let destination = if source == voter {
+                    requester.unwrap()
+                } else {
+                    requester = Some(source);
+                    voter
+                };
+                if !cut.load(Ordering::Relaxed) {
+                    let _ = socket.send_to(&bytes[..length], destination).await;
                 }
-            });
-        }
+            }
+        });
         relay
     }
 
     fn cut(&self, is_cut: bool) {
         self.cut.store(is_cut, Ordering::Relaxed);
-    }
-}
-
-impl Drop for Relay {
-    fn drop(&mut self) {
-        self.over.store(true, Ordering::Relaxed);
     }
 }
 
@@ -128,7 +103,7 @@ async fn heard_again_after(cut_for: Duration) -> Duration {
     let authority = Authority::new(7, MADE_MS).unwrap();
     let (a, mut a_in, _dir) = voter(&authority, A);
     let (b, mut b_in, _dir) = voter(&authority, B);
-    let relay = Relay::to(b.local_addr().unwrap());
+    let relay = Relay::to(b.local_addr().unwrap()).await;
     let peer = Peer {
         name: "b".to_owned(),
         address: relay.address.to_string(),
@@ -166,16 +141,16 @@ async fn heard_again_after(cut_for: Duration) -> Duration {
     clock::since(mended)
 }
 
-#[tokio::test]
-async fn after_a_short_cut_the_peer_is_heard_again_soon() {
-    let after = heard_again_after(Duration::from_millis(1_000)).await;
+#[test]
+fn after_a_short_cut_the_peer_is_heard_again_soon() {
+    let after = run(heard_again_after(Duration::from_millis(1_000)));
     println!("heard again {after:?} after a cut of 1 s");
     assert!(after < SOON, "{after:?}");
 }
 
-#[tokio::test]
-async fn after_a_long_cut_the_peer_is_connected_anew_soon() {
-    let after = heard_again_after(Duration::from_secs(6)).await;
+#[test]
+fn after_a_long_cut_the_peer_is_connected_anew_soon() {
+    let after = run(heard_again_after(Duration::from_secs(6)));
     println!("heard again {after:?} after a cut of 6 s");
     assert!(after < SOON, "{after:?}");
 }
