@@ -2,13 +2,12 @@
 
 import json
 import os
-import threading
 from collections.abc import Iterator
 from http.cookies import SimpleCookie
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from urllib.parse import urlsplit
 
 import peers
+from harness import Failed, QuietHandler, free_port
 from stage import (
     CLIENT_ROUTES,
     DEFAULT_ROUTES,
@@ -16,7 +15,6 @@ from stage import (
     OWN_PATH,
     Agent,
     Case,
-    Failed,
     Route,
     Stage,
     Target,
@@ -27,7 +25,7 @@ from stage import (
 LEGACY, MODERN = "TypeScript SDK 1", "@ai-sdk/mcp"
 
 
-class Page(BaseHTTPRequestHandler):
+class Page(QuietHandler):
     """/login/NAME logs in. The title of every page says who is logged in."""
 
     def do_GET(self) -> None:
@@ -41,23 +39,13 @@ class Page(BaseHTTPRequestHandler):
         self.end_headers()
         self.wfile.write(f"<title>Hello {cookies['user'].value if 'user' in cookies else 'stranger'}</title>".encode())
 
-    def log_message(self, format: str, *args: object) -> None:
-        pass
-
-
-def serve_page(stage: Stage) -> str:
-    server = stage.enter_context(ThreadingHTTPServer(("127.0.0.1", 0), Page))
-    threading.Thread(target=server.serve_forever, daemon=True).start()
-    stage.callback(server.shutdown)
-    return f"http://127.0.0.1:{server.server_port}"
-
 
 def visit(agent: Agent, url: str, user: str, what: str) -> None:
     expect(f"Hello {user}", agent.call("browser_navigate", url=url), what)
 
 
 def expect_separate_logins(stage: Stage, client: str, first: Target, second: Target) -> None:
-    page = serve_page(stage)
+    page = stage.http_server(Page)
     with stage.agent(client, first) as alice, stage.agent(client, second) as bob:
         visit(alice, f"{page}/login/alice", "alice", "the first agent logs in")
         visit(bob, page, "stranger", "the second agent has a blank browser")
@@ -74,14 +62,16 @@ def imported_logins(stage: Stage) -> None:
     program, *arguments = stage.confined(peers.playwright(stage.folder, "--isolated"))
     (stage.folder / ".mcp.json").write_text(json.dumps({"mcpServers": {"playwright": {"command": program, "args": arguments}}}))
     entry = json.loads(stage.output(stage.tollgate, "import", ".mcp.json"))["mcpServers"]["playwright"]
-    url = stage.serve().removesuffix("/mcp") + urlsplit(entry["url"]).path
+    port = free_port()
+    stage.serve_imported(port, f'listeners: [{{address: "127.0.0.1:{port}"}}]')
+    url = f"http://127.0.0.1:{port}" + urlsplit(entry["url"]).path
     target = Target(url, token=entry["headers"]["Authorization"].removeprefix("Bearer "))
     expect_separate_logins(stage, MODERN, target, target)
 
 
 def next_client(stage: Stage, route: Route) -> None:
     """Without --isolated, one browser at a time can have the profile."""
-    page, target = serve_page(stage), stage.reach(route, "playwright", peers.playwright(stage.folder))
+    page, target = stage.http_server(Page), stage.reach(route, "playwright", peers.playwright(stage.folder))
     for user in ("alice", "bob"):
         with stage.agent(LEGACY, target) as agent:
             visit(agent, f"{page}/login/{user}", user, f"the client of {user}")

@@ -3,16 +3,15 @@
 import json
 import math
 import re
-import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 
 import peers
-from stage import Case, Failed, Stage, Target
+from harness import Failed, eventually
+from stage import Case, Stage, Target
 
 CLIENT = "TypeScript SDK 1"
 TOOLS_MIN = 100
-LIST_SECONDS_MAX = 60
 
 # From the most harmless class to the most dangerous.
 CLASSES = ["read", "write", "execute", "destructive", "financial"]
@@ -29,17 +28,17 @@ MILDEST = {
 def search(stage: Stage) -> str:
     servers = {name: stage.command(command) for name, command in peers.real_servers(stage.folder).items()}
     url = stage.gateway(servers, endpoints={"all": {"search": True}})
-    # The ranking is judged over all tools, however long their servers take to start.
-    until = time.monotonic() + LIST_SECONDS_MAX
-    while True:
+
+    def all_tools() -> list[str]:
         with stage.agent(CLIENT, Target(url)) as agent:
             tools = agent.tools
         missing = set(servers) - {tool.split("_")[0] for tool in tools}
-        if not missing and len(tools) >= TOOLS_MIN:
-            break
-        if time.monotonic() > until:
-            raise Failed(f"/mcp lists {len(tools)} tools, and none of {sorted(missing)}")
-        time.sleep(1)
+        if missing or len(tools) < TOOLS_MIN:
+            raise LookupError(f"it lists {len(tools)} tools, and none of {sorted(missing)}")
+        return tools
+
+    # The ranking is judged over all tools, however long their servers take to start.
+    tools = eventually("/mcp lists all tools", all_tools, despite=(LookupError,))
     lines = (peers.HERE / "sentences.txt").read_text().splitlines()
     labels = {sentence: set(right.split()) for sentence, right in (line.split(" | ") for line in lines if not line.startswith("#"))}
     if unknown := set().union(*labels.values()) - set(tools):

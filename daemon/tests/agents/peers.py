@@ -4,24 +4,20 @@ import json
 import shutil
 from pathlib import Path
 
-import world
+from harness import ROOT
+from harness.peers import provide, with_uv
 
 HERE = Path(__file__).resolve().parent
-TARGET = world.TARGET.parent / "agents"
+TARGET = ROOT / "target/agents"
 MODULES = TARGET / "node/node_modules"
 NODE = str(MODULES / "node/bin/node")
 PYTHON_MCP1, PYTHON_MCP2 = (str(TARGET / name / "bin/python") for name in ("mcp1", "mcp2"))
 
 
 def install() -> None:
-    def with_uv(folder: Path, manifest: Path) -> None:
-        world.run("python3", "-m", "venv", "--without-pip", folder)
-        world.run(TARGET / "uv/bin/uv", "pip", "install", "--quiet", "--no-deps", "--python", folder / "bin/python", "-r", manifest)
-
-    world.provide(TARGET / "uv", HERE / "requirements-uv.txt", world.packages)
     for name in ("mcp1", "mcp2"):
-        world.provide(TARGET / name, HERE / f"requirements-{name}.txt", with_uv)
-    world.provide(TARGET / "node", HERE / "package.json", world.packages)
+        provide(f"agents/{name}", HERE / f"requirements-{name}.txt", with_uv)
+    provide("agents/node", HERE / "package.json")
 
 
 def npm_server(name: str, *arguments: str) -> list[str]:

@@ -5,7 +5,8 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import peers
-from stage import Case, Failed, Stage, Target, expect
+from harness import Failed, free_port
+from stage import Case, Stage, Target, expect
 
 CLIENT = "TypeScript SDK 1"
 # `proxy: env` leaves out localhost, so the server has another name, which nss_wrapper resolves to loopback.
@@ -27,7 +28,7 @@ class Network:
         (stage.folder / "hosts").write_text(f"127.0.0.1 {HOST}\n")
         self.resolver = {"LD_PRELOAD": str(library), "NSS_WRAPPER_HOSTS": str(stage.folder / "hosts")}
         self.stage, self.password = stage, secrets.token_hex(12)
-        self.server_port, self.proxy_port = stage.port(), stage.port()
+        self.server_port, self.proxy_port = free_port(), free_port()
         self.url, self.certificate = f"https://{HOST}:{self.server_port}/mcp", stage.folder / "certificate.pem"
         # OpenSSL's defaults mark the certificate as an authority, as in most that people make.
         stage.output("openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-days", "1", "-subj", f"/CN={HOST}",

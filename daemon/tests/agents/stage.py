@@ -10,26 +10,19 @@ A driver (agent.py, agent.mjs) runs one agent for each connection to its port. T
 
 import argparse
 import contextlib
-import hashlib
 import json
-import os
 import secrets
 import socket
-import subprocess
 import threading
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any, NamedTuple, TextIO
 
+import harness
 import peers
-from world import World
+from harness import Failed, Json, allowing, command_server, free_port
 
-Json = dict[str, Any]
 TURN_SECONDS_MAX = 90
-
-
-class Failed(Exception):
-    """Says what a case expected, and what it saw."""
 
 
 def expect(part: str, text: str, what: str) -> None:
@@ -73,12 +66,11 @@ def case_at(route: Route, name: str, check: Callable[..., str | None], *argument
     return Case(f"{name}, {route}", lambda stage: check(stage, route, *arguments), route == DIRECT)
 
 
-class Drivers(World):
+class Drivers(harness.Stage):
     """Starts each driver once, since a framework takes seconds to import."""
 
-    def __init__(self, folder: Path) -> None:
-        super().__init__()
-        self.folder, self.tollgate, self.ports = folder, None, set[int]()
+    def __init__(self, tollgate: Path, folder: Path) -> None:
+        super().__init__(tollgate, folder)
         self.started, self.lock = dict[str, int](), threading.Lock()
         # A driver starts the commands that it is sent, so it listens only to who knows this.
         self.key = secrets.token_hex(16)
@@ -94,7 +86,7 @@ class Drivers(World):
             name, command = "node", [peers.NODE, peers.HERE / "agent.mjs", peers.MODULES]
         with self.lock:
             if name not in self.started:
-                port = self.port()
+                port = free_port()
                 self.spawn(name, port, *command, port, self.folder / "key")
                 self.started[name] = port
             return self.started[name]
@@ -130,18 +122,17 @@ class Agent:
         return reply
 
 
-class Stage(World):
+class Stage(harness.Stage):
     """The folder and the processes of one case."""
 
     def __init__(self, args: argparse.Namespace, drivers: Drivers, folder: Path) -> None:
-        super().__init__()
-        self.args, self.tollgate, self.drivers, self.ports, self.folder = args, args.tollgate, drivers, drivers.ports, folder
-        self.token = "tg_" + secrets.token_urlsafe(32)
-        folder.mkdir()
+        super().__init__(args.tollgate, folder)
+        self.args = args
+        self.drivers = drivers
 
     @contextlib.contextmanager
     def agent(self, client: str, target: Target) -> Iterator[Agent]:
-        job = {"key": self.drivers.key, "client": client, "target": target.address, "token": target.token or self.token}
+        job = {"key": self.drivers.key, "client": client, "target": target.address, "token": target.token or self.tokens.get("agents", "")}
         address = ("127.0.0.1", self.drivers.port_of(client))
         with socket.create_connection(address, TURN_SECONDS_MAX) as connection, connection.makefile("rw") as lines:
             agent = Agent(client, target.prefix, lines, job)
@@ -153,8 +144,7 @@ class Stage(World):
         return ["env", "-C", str(self.folder), f"HOME={self.folder}", f"TMPDIR={self.folder}", *command]
 
     def command(self, command: list[str]) -> Json:
-        program, *arguments = self.confined(command)
-        return {"command": program, "args": arguments, "same_user": True}
+        return command_server(self.confined(command))
 
     def reach(self, route: Route, name: str, command: list[str], **more: Any) -> Target:
         """Offers a command by this route; `more` are keys at the top of the configuration."""
@@ -165,25 +155,6 @@ class Stage(World):
 
     def gateway(self, servers: Json, variables: dict[str, str] | None = None, **more: object) -> str:
         """Starts a gateway with one grant for all servers, and returns the URL of its /mcp."""
-        grant = {"id": "agents", "token_sha256": "sha256:" + hashlib.sha256(self.token.encode()).hexdigest(),
-                 "servers": dict.fromkeys(servers, "all")}
-        config = {"servers": servers, "policies": {"all": {"inline": {"version": "1", "default": "allow"}}}, "grants": [grant], **more}
-        (self.folder / "tollgate.yaml").write_text("".join(f"{key}: {json.dumps(value)}\n" for key, value in config.items()))
-        return self.serve(**variables or {})
-
-    def serve(self, **variables: str) -> str:
-        """Serves the folder's tollgate.yaml, on a free port and with its state in the folder."""
-        port, config = self.port(), self.folder / "tollgate.yaml"
-        with config.open("a") as text:
-            text.write(f'\nlisteners: [{{address: "127.0.0.1:{port}"}}]\nadmin: {{socket: gateway.sock}}\ncluster: {{data_dir: data}}\n')
-        self.spawn("gateway", port, self.tollgate, "serve", "-c", config, CACHE_DIRECTORY=str(self.folder), **variables)
-        return f"http://127.0.0.1:{port}/mcp"
-
-    def output(self, *command: object, **variables: str) -> str:
-        """What a command prints, which must succeed."""
-        words = [str(word) for word in command]
-        done = subprocess.run(words, cwd=self.folder, env=os.environ | variables, stdin=subprocess.DEVNULL, capture_output=True,
-                              text=True, timeout=TURN_SECONDS_MAX, check=False)
-        if done.returncode:
-            raise Failed(f"`{' '.join(words[:3])}` exited with {done.returncode}: {done.stderr[-500:]}")
-        return done.stdout
+        self.grant("agents", dict.fromkeys(servers, "all"))
+        config = {"servers": servers, "policies": {"all": {"inline": allowing()}}, **more}
+        return f"http://127.0.0.1:{self.serve(config, **variables or {})}/mcp"

@@ -7,13 +7,21 @@ import re
 import threading
 import time
 from collections import Counter
-from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from itertools import product
 from pathlib import Path
 
-import peers
-from harness import Failed, HttpClient, Json, Stage, allowing, text_of
+from harness import (
+    Failed,
+    HttpClient,
+    Json,
+    Stage,
+    allowing,
+    free_port,
+    happens,
+    peers,
+    text_of,
+)
 
 HERE = Path(__file__).resolve().parent
 AGENTS = int(os.environ.get("TOLLGATE_CALLS_AGENTS", "64"))
@@ -31,15 +39,6 @@ DELIVERED = "decision=allow end=complete result=ok"
 UNREAD = "decision=error end=cut result=ok code=unread side=downstream"
 
 
-def happens(condition: Callable[[], object]) -> bool:
-    until = time.monotonic() + EVENT_SECONDS_MAX
-    while not condition():
-        if time.monotonic() > until:
-            return False
-        time.sleep(0.1)
-    return True
-
-
 def threads(stage: Stage) -> ThreadPoolExecutor:
     """An interrupted check does not wait for these threads, which end with their gateway."""
     pool = ThreadPoolExecutor(max(AGENTS, 8))
@@ -48,8 +47,8 @@ def threads(stage: Stage) -> ThreadPoolExecutor:
 
 
 def large_servers(stage: Stage) -> Json:
-    port = stage.port()
-    stage.spawn("typescript", port, peers.node(), HERE / "server.mjs", peers.MODULES, port, **stage.variables)
+    port = free_port()
+    stage.spawn("typescript", port, peers.node(), HERE / "server.mjs", peers.MODULES, port)
     return {form: {"url": f"http://127.0.0.1:{port}/{form}"} for form in FORMS}
 
 
@@ -157,11 +156,11 @@ def read_under_pressure(stage: Stage, form: str, port: int) -> None:
 
 
 def a_cut_stops_a_task(stage: Stage) -> None:
-    python = peers.provide("tasks", HERE / "requirements.txt", peers.with_uv) / "bin/python"
+    python = peers.provide("rules/tasks", HERE / "requirements.txt", peers.with_uv) / "bin/python"
     peer = (python, HERE / "fastmcp_peer.py")
     stage.variables["FASTMCP_CHECK_FOR_UPDATES"] = "off"
-    server = stage.port()
-    stage.spawn("fastmcp", server, *peer, "serve", server, **stage.variables)
+    server = free_port()
+    stage.spawn("fastmcp", server, *peer, "serve", server)
     stage.grant("agent", {"steps": "open"})
     config = {"servers": {"steps": {"url": f"http://127.0.0.1:{server}/mcp"}}, "policies": POLICIES}
 

@@ -7,12 +7,11 @@ from contextlib import closing
 from http.client import HTTPConnection
 from pathlib import Path
 
-import peers
-from harness import Json, Stage, allowing
-from network import Machine, Network, wait_until
+from harness import TARGET, TESTS, Json, Stage, allowing, eventually, peers
+from network import Machine, Network
 
 HERE = Path(__file__).resolve().parent
-PREVIOUS = (peers.TARGET.parent / "previous/f283558/tollgate").resolve()
+PREVIOUS = (TARGET / "previous" / (TESTS / "releases.txt").read_text().split()[-1] / "tollgate").resolve()
 NAME = "tickets.fleet.test"
 PORT = 8000
 CLUSTER_PORT = 7421
@@ -80,10 +79,7 @@ class Fleet:
 
     def configure(self, name: str) -> None:
         address = self.nodes[name].address
-        listener: Json = {"address": f"{address}:{PORT}", "insecure": True}
-        # The previous release does not know this key.
-        if self.binaries[name] != PREVIOUS:
-            listener["trusted_proxies"] = [self.balancer.address]
+        listener: Json = {"address": f"{address}:{PORT}", "insecure": True, "trusted_proxies": [self.balancer.address]}
         cluster: Json = {"data_dir": name, "name": name, "listen": f"{address}:{CLUSTER_PORT}"}
         if name != "a":
             cluster["join"] = {"peers": [f"{self.nodes['a'].address}:{CLUSTER_PORT}"], "token": {"file": f"{name}.token"}}
@@ -103,7 +99,7 @@ class Fleet:
         node = self.nodes[name]
         node.start(self.binaries[name], "serve", "-c", f"{name}.json")
         node.wait_for_port(PORT)
-        wait_until(lambda: ask_ready(node)[0] == 200 and self.status(name).returncode == 0, f"{name} is ready and has a leader")
+        eventually(f"{name} is ready and has a leader", lambda: ask_ready(node)[0] == 200 and self.status(name).returncode == 0)
 
     def start_balancer(self) -> None:
         """Its settings are those of config/cluster/haproxy.cfg. It also names the node to the client."""
@@ -116,7 +112,7 @@ class Fleet:
         self.balancer.wait_for_port(PORT)
 
     def wait_for_balancer(self, name: str) -> None:
-        wait_until(lambda: ask_ready(self.balancer) == (200, name), f"HAProxy sends requests to {name}")
+        eventually(f"HAProxy sends requests to {name}", lambda: ask_ready(self.balancer) == (200, name))
 
     def command(self, node: str, *words: str) -> str:
         return self.stage.output(self.binaries[node], *words, "-c", f"{node}.json")

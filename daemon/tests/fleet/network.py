@@ -1,14 +1,10 @@
 """Machines, which are network namespaces on one bridge, and the hosts file that all of them read."""
 
 import os
-import socket
-import subprocess
-import time
-from collections.abc import Callable, Iterable
+from collections.abc import Iterable
 from pathlib import Path
 
-import world
-from harness import Failed, Stage
+from harness import Failed, Stage, listens, run
 
 # The address of the check itself, and so of its agents.
 OWN_ADDRESS = "10.77.0.1"
@@ -16,26 +12,18 @@ WAIT_SECONDS_MAX = 60
 HOSTS_BYTES = 512
 
 
-def wait_until(condition: Callable[[], object], event: str) -> None:
-    until = time.monotonic() + WAIT_SECONDS_MAX
-    while not condition():
-        if time.monotonic() > until:
-            raise Failed(f"this has not happened within {WAIT_SECONDS_MAX} s: {event}")
-        time.sleep(0.1)
-
-
 class Network:
     def __init__(self, stage: Stage) -> None:
         if "TOLLGATE_TEST_ISOLATED" not in os.environ:
             raise Failed("this check changes the network and /etc/hosts, and must run in the suite's own namespaces")
         self.last_number = 1
-        world.run("ip", "link", "add", "fleet", "up", "address", "02:00:00:00:00:01", "type", "bridge")
-        stage.callback(world.run, "ip", "link", "delete", "fleet")
-        world.run("ip", "address", "add", f"{OWN_ADDRESS}/24", "dev", "fleet")
+        run("ip", "link", "add", "fleet", "up", "address", "02:00:00:00:00:01", "type", "bridge")
+        stage.callback(run, "ip", "link", "delete", "fleet")
+        run("ip", "address", "add", f"{OWN_ADDRESS}/24", "dev", "fleet")
         self.hosts = stage.folder / "hosts"
         self.hosts.write_text("127.0.0.1 localhost\n")
-        world.run("mount", "--bind", self.hosts, "/etc/hosts")
-        stage.callback(world.run, "umount", "--lazy", "/etc/hosts")
+        run("mount", "--bind", self.hosts, "/etc/hosts")
+        stage.callback(run, "umount", "--lazy", "/etc/hosts")
 
     def point(self, name: str, addresses: Iterable[str]) -> None:
         """Overwrites the file without truncating it, so that no lookup finds it empty."""
@@ -54,30 +42,20 @@ class Machine:
         self.address = f"10.77.0.{network.last_number}"
         namespace = stage.folder / f"{name}.net"
         namespace.touch()
-        world.run("unshare", f"--net={namespace}", "true")
-        stage.callback(world.run, "umount", "--lazy", namespace)
+        run("unshare", f"--net={namespace}", "true")
+        stage.callback(run, "umount", "--lazy", namespace)
         self.enter = ["nsenter", f"--net={namespace}"]
-        world.run("ip", "link", "add", f"to-{name}", "up", "master", "fleet", "type", "veth", "peer", "eth0", "netns", namespace)
-        stage.callback(world.run, "ip", "link", "delete", f"to-{name}")
+        run("ip", "link", "add", f"to-{name}", "up", "master", "fleet", "type", "veth", "peer", "eth0", "netns", namespace)
+        stage.callback(run, "ip", "link", "delete", f"to-{name}")
         for words in ("link set lo up", "link set eth0 up", f"address add {self.address}/24 dev eth0"):
-            world.run(*self.enter, "ip", *words.split())
+            run(*self.enter, "ip", *words.split())
 
     def start(self, *command: str | Path) -> None:
-        log = self.stage.enter_context((self.stage.folder / f"{self.name}.log").open("a"))
         # Without RESOLV_MULTI, glibc may return only the first line that has a name.
-        self.process = subprocess.Popen([*self.enter, *command], stdin=subprocess.DEVNULL, stdout=log, stderr=log,
-                                        cwd=self.stage.folder, env=self.stage.variables | {"RESOLV_MULTI": "on"})
-        self.stage.callback(self.process.wait)
-        self.stage.callback(self.process.kill)
+        self.process = self.stage.start(self.name, *self.enter, *command, RESOLV_MULTI="on")
 
     def wait_for_port(self, port: int) -> None:
-        def listens() -> bool:
-            if self.process.poll() is not None:
-                raise Failed(f"{self.name} has ended: {(self.stage.folder / f'{self.name}.log').read_text()[-1000:]}")
-            with socket.socket() as probe:
-                return probe.connect_ex((self.address, port)) == 0
-
-        wait_until(listens, f"{self.name} listens")
+        self.stage.wait_for(self.name, self.process, lambda: listens(self.address, port))
 
     def stop(self, signal: int) -> None:
         self.process.send_signal(signal)
@@ -86,7 +64,7 @@ class Machine:
     def cut_off(self) -> None:
         """Drops its IP packets. ARP still works, so a sender gets no error."""
         chains = "".join(f"chain {hook} {{ type filter hook {hook} priority 0; policy drop; }}; " for hook in ("input", "output"))
-        world.run(*self.enter, "nft", f"table ip cut {{ {chains}}}")
+        run(*self.enter, "nft", f"table ip cut {{ {chains}}}")
 
     def reconnect(self) -> None:
-        world.run(*self.enter, "nft", "delete table ip cut")
+        run(*self.enter, "nft", "delete table ip cut")

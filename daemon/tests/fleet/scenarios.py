@@ -7,10 +7,9 @@ from collections import Counter
 
 import verdicts
 from fleet import PREVIOUS, SCARCE_CALLS_MAX, Fleet
-from harness import Failed, Stage
-from network import wait_until
+from harness import Failed, Stage, eventually
 from traffic import PATHS, Agent, Traffic
-from verdicts import CALL_SECONDS_MAX, SETTLE_SECONDS, listing
+from verdicts import SETTLE_SECONDS, listing
 
 # A fair choice among three leaves a replica below this share less than once in 50,000 times.
 NEW_SESSIONS = 45
@@ -130,7 +129,8 @@ def cut_off(fleet: Fleet, traffic: Traffic) -> None:
     fleet.stage.report(f"calls of {SLOW_SECONDS} s: {completed} of {len(healthy)} completed on healthy replicas, "
                        f"and {len(cut)} on {victim.name} ended at most {longest:.0f} s after its cut")
     fleet.stage.expect(healthy and completed == len(healthy), "the slow tool did not complete on the healthy replicas")
-    fleet.stage.expect(cut and longest <= CALL_SECONDS_MAX, f"calls on {victim.name} did not end within {CALL_SECONDS_MAX} s of its cut")
+    fleet.stage.expect(cut and all(lost.ended < other.ended for lost in cut for other in healthy),
+                       f"calls on {victim.name} did not end before those on the healthy replicas")
     for agent in running:
         traffic.repeat(agent.work)
 
@@ -172,7 +172,7 @@ def sessions_survive_an_upgrade(stage: Stage) -> None:
     fleet.start_gateways(PREVIOUS)
     stage.tokens["agent"] = fleet.command("a", "grant", "create", "--id", "agent", "--server", "tickets=open").strip()
     for node in fleet.nodes:
-        wait_until(lambda node=node: "agent" in fleet.command(node, "grant", "list"), f"{node} has the stored grant")
+        eventually(f"{node} has the stored grant", lambda node=node: "agent" in fleet.command(node, "grant", "list"))
     traffic = Traffic(fleet)
     # Its denied calls are expected, so they are kept apart from the others.
     spender = Traffic(fleet).agent("session", PATHS[0])

@@ -12,8 +12,7 @@ from http.client import HTTPConnection, HTTPException, HTTPResponse
 from typing import Literal
 
 from fleet import PORT, Fleet
-from harness import REPLY_SECONDS_MAX, Failed, HttpClient, Json, text_of
-from world import MODERN
+from harness import REPLY_SECONDS_MAX, Failed, HttpClient, Json, sessionless, text_of
 
 PATHS = ("/mcp/tickets", "/mcp")
 # A bridged agent has no session itself, and the gateway keeps one for it at a Legacy server.
@@ -27,6 +26,7 @@ class Call:
     began: float
     ended: float = 0
     outcome: Literal["ok", "restarted", "failed"] = "failed"
+    has_hung: bool = False
     text: str = ""
     node: str | None = None
     replica: str | None = None
@@ -57,9 +57,7 @@ class Agent(HttpClient):
 
     def exchange(self, message: Json) -> Json:
         if self.kind != "session":
-            params = message["params"]
-            params["_meta"] = {"io.modelcontextprotocol/protocolVersion": MODERN, "io.modelcontextprotocol/clientCapabilities": {}}
-            self.headers |= {"MCP-Protocol-Version": MODERN, "Mcp-Method": message["method"], "Mcp-Name": params["name"]}
+            self.headers |= sessionless(message)
         reply = super().exchange(message)
         self.first_node = self.first_node or self.connection.node
         return reply
@@ -80,6 +78,7 @@ class Agent(HttpClient):
                 call.session = answer["session"]
         except (Failed, OSError, ValueError, HTTPException) as problem:
             call.text = repr(problem)
+            call.has_hung = isinstance(problem, TimeoutError)
             self.connection.close()
         call.ended = time.monotonic()
         call.node = self.connection.node

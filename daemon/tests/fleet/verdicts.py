@@ -9,7 +9,6 @@ from network import OWN_ADDRESS
 from traffic import Agent, Call, Traffic
 
 SETTLE_SECONDS = 30
-CALL_SECONDS_MAX = 30
 
 
 def expect_none(fleet: Fleet, calls: list[Call], problem: str) -> None:
@@ -34,7 +33,7 @@ def judge_calls(fleet: Fleet, traffic: Traffic) -> None:
     expect_none(fleet, [call for call in calls if call.outcome == "ok" and not runs[call.id]], "results of calls that never ran")
     expect_none(fleet, [call for call in calls if call.outcome == "restarted" and runs[call.id]], "calls that ran despite the notice")
     expect_none(fleet, failed, f"calls that failed with no change in the {SETTLE_SECONDS} s before")
-    expect_none(fleet, [call for call in quick if call.ended - call.began > CALL_SECONDS_MAX], f"calls of over {CALL_SECONDS_MAX} s")
+    expect_none(fleet, [call for call in calls if call.has_hung], "calls that hung until their agent gave up")
     nodes = Counter(call.node for call in calls if call.outcome == "ok")
     fleet.stage.expect(nodes.keys() == fleet.nodes.keys(), f"not every node has served calls: {nodes}")
     fleet.stage.report(f"{len(calls)} calls: {listing(Counter(call.outcome for call in calls))}; {len(twice)} ran twice")

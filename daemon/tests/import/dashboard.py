@@ -7,24 +7,29 @@ import re
 import select
 import shutil
 import subprocess
-import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-import world
-from harness import REPLY_SECONDS_MAX, Failed, Json, Stage
+from harness import (
+    REPLY_SECONDS_MAX,
+    TARGET,
+    TESTS,
+    Failed,
+    Json,
+    Stage,
+    peers,
+    require,
+)
 
 HERE = Path(__file__).resolve().parent
 # The packages are those of daemon/tests/browser/run.
-PACKAGES = world.TARGET.parent / "browser"
+PACKAGES = TARGET / "browser"
 
 
 def install() -> None:
-    if not shutil.which("chromium"):
-        print("FAILED: chromium is missing (Debian: chromium)", file=sys.stderr)
-        sys.exit(os.EX_UNAVAILABLE)
-    world.run(HERE.parent / "peers/install", HERE.parent / "browser/package.json", PACKAGES, "--ignore-scripts")
+    require("chromium")
+    peers.packages(PACKAGES, TESTS / "browser/package.json", "--ignore-scripts")
 
 
 def approve(stage: Stage, text: str) -> None:

@@ -12,10 +12,10 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
 import probe
-from clients import ClaudeCode, Client, Codex, Gemini, toml
 from harness import Json, Stage, allowing
+from harness.clients import ClaudeCode, Client, Codex, Gemini, toml
+from harness.workplace import write
 from user import User
-from workplace import write
 
 MANAGED_CLAUDE_CODE = Path("/etc/claude-code")
 MANAGED_CODEX = Path("/etc/codex")

@@ -6,11 +6,11 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial
 
-from clients import Call, ClaudeCode, Client, Codex
-from harness import Failed, Json, Stage
-from terminal import PATIENCE_SECONDS, Terminal
+from harness import PATIENCE_SECONDS, Failed, Json, Stage
+from harness.clients import Call, ClaudeCode, Client, Codex
+from harness.workplace import write
+from terminal import Terminal
 from user import User
-from workplace import write
 
 FIELD = "Let this call run"
 # Each call comes with what its question must show.

@@ -3,11 +3,9 @@
 import time
 from collections.abc import Callable
 
-from harness import Failed
+from harness import Failed, happens
+from harness.workplace import write
 from user import User
-from workplace import write
-
-PATIENCE_SECONDS = 120
 
 
 class Terminal:
@@ -29,12 +27,9 @@ class Terminal:
         return write(self.user.stage.folder / "screen.txt", self.tmux("capture-pane", "-p")).read_text()
 
     def wait_for(self, what: str, shows: Callable[[str], bool]) -> str:
-        deadline = time.monotonic() + PATIENCE_SECONDS
-        while not shows(screen := self.screen()):
-            if time.monotonic() > deadline:
-                raise Failed(f"the screen should show {what}:\n{screen}")
-            time.sleep(0.5)
-        return screen
+        if found := happens(lambda: shows(screen := self.screen()) and [screen]):
+            return found[0]
+        raise Failed(f"the screen should show {what}:\n{self.screen()}")
 
     def press(self, *keys: str) -> None:
         for key in keys:

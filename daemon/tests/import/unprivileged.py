@@ -9,13 +9,11 @@ import sys
 import tempfile
 from pathlib import Path
 
-import world
-
-REPOSITORY = Path(__file__).resolve().parents[3]
+from harness import ROOT, run
 
 
 def become_nobody(tollgate: Path) -> None:
-    keep_reachable({REPOSITORY, Path(sys.prefix).resolve(), Path(sys.base_prefix).resolve(), tollgate})
+    keep_reachable({ROOT, Path(sys.prefix).resolve(), Path(sys.base_prefix).resolve(), tollgate})
     nobody = pwd.getpwnam("nobody")
     os.setgroups([])
     os.setgid(nobody.pw_gid)
@@ -25,15 +23,15 @@ def become_nobody(tollgate: Path) -> None:
 def lend_to_nobody(*folders: Path) -> None:
     """Gives that user empty folders below /etc, which exist only in the suite's mount namespace."""
     with tempfile.TemporaryDirectory() as layer:
-        world.run("mount", "--types", "tmpfs", "--options", "mode=755", "tmpfs", layer)
+        run("mount", "--types", "tmpfs", "--options", "mode=755", "tmpfs", layer)
         for folder in folders:
             Path(layer, folder.relative_to("/etc")).mkdir()
         # In a container this file is a mount of its own, which the overlay would hide.
         shutil.copy("/etc/hosts", layer)
-        world.run("mount", "--types", "overlay", "--options", f"lowerdir={layer}:/etc", "overlay", "/etc")
-        world.run("umount", "--lazy", layer)
+        run("mount", "--types", "overlay", "--options", f"lowerdir={layer}:/etc", "overlay", "/etc")
+        run("umount", "--lazy", layer)
     for folder in folders:
-        world.run("mount", "--types", "tmpfs", "--options", "mode=755", "tmpfs", folder)
+        run("mount", "--types", "tmpfs", "--options", "mode=755", "tmpfs", folder)
         shutil.chown(folder, "nobody")
 
 
@@ -45,7 +43,7 @@ def keep_reachable(places: set[Path]) -> None:
     hidden = {place: os.open(place, os.O_PATH) for place in sorted(places) if closed_above(place)}
     for place, handle in hidden.items():
         if closed := closed_above(place):
-            world.run("mount", "--types", "tmpfs", "--options", "mode=755", "tmpfs", closed)
+            run("mount", "--types", "tmpfs", "--options", "mode=755", "tmpfs", closed)
         if not place.exists():
             place.parent.mkdir(parents=True, exist_ok=True)
             if stat.S_ISDIR(os.fstat(handle).st_mode):

@@ -12,9 +12,9 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import dashboard
-from clients import Call, Client
 from harness import Failed, Json, Stage
-from workplace import Workplace, write
+from harness.clients import Call, Client
+from harness.workplace import Workplace, write
 
 # A script yields the calls of the model, and is sent what the model is told of each.
 Script = Generator[Call, str, None]

@@ -7,7 +7,8 @@ import shutil
 import subprocess
 from pathlib import Path
 
-from trial import KEPT, book, eventually, need, run
+from harness import eventually
+from trial import KEPT, book, need, run
 
 HERE = Path(__file__).parent
 PACKAGES = ("systemd", "libpam-systemd", "dbus", "ca-certificates", "curl", "jq", "procps")

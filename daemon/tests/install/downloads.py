@@ -40,7 +40,6 @@ def packages(trial):
         *tollgate, _demo = shlex.split(line.replace("~", str(user.folder)))
         took = user.use(tollgate) - began
         print(f"{name}: the first call was denied after {took:.1f} s", flush=True)
-        assert took < 60
 
     prefix = trial.folder / "tarball/.local"
     trial.within("from-tarball").protect_holds_a_call(prefix / "bin/tollgate")

@@ -2,31 +2,15 @@
 
 import json
 import os
-import socket
 import subprocess
-import urllib.request
 
 from debian import fresh_root
-from trial import PATIENCE_S, eventually, need, one, run
-
-META = {"io.modelcontextprotocol/protocolVersion": "2026-07-28", "io.modelcontextprotocol/clientCapabilities": {}}
-
-
-def free_port():
-    with socket.socket() as probe:
-        probe.bind(("127.0.0.1", 0))
-        return probe.getsockname()[1]
+from harness import ask, eventually, free_port
+from trial import need, one, run
 
 
 def call(port, token, tool):
-    params = {"name": tool, "arguments": {"message": "hello"}, "_meta": META}
-    body = json.dumps({"jsonrpc": "2.0", "id": 1, "method": "tools/call", "params": params}).encode()
-    headers = {"Authorization": f"Bearer {token}", "Content-Type": "application/json"}
-    headers |= {"Accept": "application/json, text/event-stream", "MCP-Protocol-Version": "2026-07-28"}
-    headers |= {"Mcp-Method": "tools/call", "Mcp-Name": tool}
-    request = urllib.request.Request(f"http://127.0.0.1:{port}/mcp/demo", body, headers)
-    with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request, timeout=PATIENCE_S) as reply:
-        return reply.read().decode()
+    return ask(f"http://127.0.0.1:{port}/mcp/demo", token, "tools/call", name=tool, arguments={"message": "hello"})
 
 
 def answers(trial):

@@ -8,11 +8,12 @@ import subprocess
 import sys
 import tarfile
 import threading
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from http.server import ThreadingHTTPServer
 from pathlib import Path
 from typing import Any, ClassVar
 
-from trial import PATIENCE_S, ROOT, Client, Trial, eventually, one, run, runs
+from harness import QuietHandler, eventually
+from trial import PATIENCE_S, ROOT, Client, Trial, one, run, runs
 
 sys.path.insert(0, str(ROOT / "config"))
 from packaging import formats
@@ -25,7 +26,7 @@ NODE_WITH_EXECVE = "22.15.0"
 NODE_WITHOUT_EXECVE = "18.20.4"
 
 
-class Registry(BaseHTTPRequestHandler):
+class Registry(QuietHandler):
     """Holds one name. Like npm's own registry, it takes each version once."""
 
     package: ClassVar[dict[str, Any]] = {"name": NAME, "versions": {}, "dist-tags": {}}
@@ -50,9 +51,6 @@ class Registry(BaseHTTPRequestHandler):
         self.send_header("Content-Length", str(len(body)))
         self.end_headers()
         self.wfile.write(body)
-
-    def log_message(self, *_: Any) -> None:
-        pass
 
 
 def with_other_platforms(files: Path, folder: Path) -> list[Path]:

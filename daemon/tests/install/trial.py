@@ -2,7 +2,6 @@
 
 import json
 import os
-import select
 import shlex
 import shutil
 import signal
@@ -11,7 +10,8 @@ import time
 from dataclasses import dataclass, field
 from pathlib import Path
 
-ROOT = Path(__file__).resolve().parents[3]
+from harness import ROOT, StdioClient, eventually
+
 # What takes long to make is kept here.
 KEPT = ROOT / "target/install"
 LAPTOP = ROOT / "daemon/tests/laptop"
@@ -37,13 +37,6 @@ def need(**packages):
         run("apt-get", "install", "--yes", "--no-install-recommends", *" ".join(missing).split())
 
 
-def eventually(what, check):
-    until = time.monotonic() + PATIENCE_S
-    while not check():
-        assert time.monotonic() < until, f"it never came to this: {what}"
-        time.sleep(0.1)
-
-
 def one(folder, pattern):
     [found] = folder.glob(pattern)
     return found
@@ -67,12 +60,12 @@ def runs(pid):
         return False
 
 
-class Client:
+class Client(StdioClient):
     """An MCP client that starts its server."""
 
     def __init__(self, command, trial):
         pipe = subprocess.PIPE
-        self.process = subprocess.Popen(command, cwd=trial.folder, env=trial.env, stdin=pipe, stdout=pipe, bufsize=0)
+        super().__init__(subprocess.Popen(command, cwd=trial.folder, env=trial.env, stdin=pipe, stdout=pipe))
 
     def __enter__(self):
         return self
@@ -83,15 +76,7 @@ class Client:
         self.process.wait()
 
     def receive(self):
-        assert select.select([self.process.stdout], [], [], PATIENCE_S)[0], "the server says nothing"
-        return json.loads(self.process.stdout.readline())
-
-    def send(self, **message):
-        self.process.stdin.write(json.dumps({"jsonrpc": "2.0", **message}).encode() + b"\n")
-
-    def request(self, method, **params):
-        self.send(id=method, method=method, params=params)
-        return self.receive()["result"]
+        return json.loads(self.line())
 
     def finish(self):
         self.process.stdin.close()
@@ -149,14 +134,11 @@ class Trial:
         version = json.loads((ROOT / "daemon/tests/peers/package.json").read_text())["dependencies"][name]
         server = ["npx", "-y", f"{name}@{version}", str(notes)]
         with Client([*tollgate, "wrap", "--policy", "p.yaml", "--", *server], self) as client:
-            about = {"name": "trial", "version": "1"}
-            client.request("initialize", protocolVersion="2025-11-25", capabilities={}, clientInfo=about)
-            client.send(method="notifications/initialized")
-            write = {"path": str(notes / "b.txt"), "content": "b"}
-            denied = client.request("tools/call", name="write_file", arguments=write)
+            client.initialize()
+            denied = client.call("write_file", path=str(notes / "b.txt"), content="b")
             denied_at = time.monotonic()
             assert denied["isError"] and not (notes / "b.txt").exists(), denied
-            read = client.request("tools/call", name="read_text_file", arguments={"path": str(notes / "a.txt")})
+            read = client.call("read_text_file", path=str(notes / "a.txt"))
             assert read["content"][0]["text"] == "a note", read
             assert client.finish() == 0
         return denied_at

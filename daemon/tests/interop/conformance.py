@@ -5,7 +5,8 @@ import re
 import subprocess
 
 import oauth
-from world import MODERN, MODULES, NODE
+from harness import MODERN
+from world import MODULES, NODE
 
 SUITES = {
     "0.1": ("conformance-0.1", []),

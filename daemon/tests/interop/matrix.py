@@ -5,7 +5,8 @@ import subprocess
 from concurrent.futures import ThreadPoolExecutor
 from typing import NamedTuple
 
-from world import HERE, MODERN, MODULES, NODE, PYTHON, TARGET, run
+from harness import MODERN, run
+from world import HERE, MODULES, NODE, PYTHON, TARGET
 
 
 class Step(NamedTuple):

@@ -5,22 +5,21 @@ The package starts this file for every scenario, with the binary and the server'
 server as an operator would, and calls a tool through it.
 """
 
-import hashlib
 import json
 import os
 import re
 import secrets
+import signal
 import subprocess
 import sys
 import tempfile
-import threading
 import urllib.error
 import urllib.request
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
-MODERN = "2026-07-28"
+from harness import MODERN, Stage, allowing, ask
 
 # The scenarios that cannot apply, and why.
 EXCLUDED = {
@@ -69,54 +68,39 @@ def server_entry(url: str, folder: Path) -> dict[str, Any]:
 
 def request(endpoint: str, token: str, method: str, params: dict[str, Any]) -> bool:
     """Whether it has a result."""
-    meta = {"io.modelcontextprotocol/protocolVersion": MODERN, "io.modelcontextprotocol/clientCapabilities": {}}
-    body = json.dumps({"jsonrpc": "2.0", "id": 1, "method": method, "params": {**params, "_meta": meta}})
-    headers = {"Authorization": f"Bearer {token}", "Content-Type": "application/json", "MCP-Protocol-Version": MODERN, "Mcp-Method": method}
-    if "name" in params:
-        headers["Mcp-Name"] = params["name"]
     try:
-        with OPENER.open(urllib.request.Request(endpoint, body.encode(), headers), timeout=20) as reply:
-            return b'"result"' in reply.read()
+        return '"result"' in ask(endpoint, token, method, **params)
     except urllib.error.HTTPError as error:
         print(method, error.read().decode(), file=sys.stderr)
         return False
 
 
-def drive(tollgate: str, url: str, folder: Path) -> None:
-    token, config, entry = "tg_" + secrets.token_urlsafe(32), folder / "tollgate.json", server_entry(url, folder)
-    config.write_text(json.dumps({
-        "listeners": [{"address": "127.0.0.1:0"}],
-        "auth": {"vault_key": secrets.token_urlsafe(32)},
-        "servers": {"s": entry},
-        "policies": {"all": {"inline": {"version": "1", "default": "allow"}}},
-        "grants": [{"id": "agent", "token_sha256": "sha256:" + hashlib.sha256(token.encode()).hexdigest(), "servers": {"s": "all"}}],
-        "admin": {"socket": "admin.sock"},
-        "cluster": {"data_dir": "data"},
-    }))
+def drive(stage: Stage, url: str) -> None:
+    entry = server_entry(url, stage.folder)
+    stage.grant("agent", {"s": "all"})
+    port = stage.serve({"auth": {"vault_key": secrets.token_urlsafe(32)}, "servers": {"s": entry},
+                        "policies": {"all": {"inline": allowing()}}})
+    stage.callback(lambda: sys.stderr.write((stage.folder / "gateway.log").read_text()))
+    endpoint = f"http://127.0.0.1:{port}/mcp/s"
 
     def connect() -> None:
-        link = subprocess.run([tollgate, "server", "connect", "s", "-c", config], check=True, stdout=subprocess.PIPE, text=True, timeout=20)
-        OPENER.open(link.stdout.strip(), timeout=20).close()
+        link = stage.output(stage.tollgate, "server", "connect", "s", "-c", "gateway.json")
+        OPENER.open(link.strip(), timeout=20).close()
 
-    with subprocess.Popen([tollgate, "serve", "-c", config], stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True) as gateway:
-        try:
-            log = gateway.stderr or sys.exit("no log")
-            base = next(line for line in log if "listening on " in line).split()[-1]
-            threading.Thread(target=sys.stderr.writelines, args=[log], daemon=True).start()
-            is_shared = entry["oauth"] == "shared"
-            if is_shared:
-                connect()
-            for method, params in (("tools/list", {}), ("tools/call", {"name": "test-tool", "arguments": {}})):
-                if not request(f"{base}/mcp/s", token, method, params) and is_shared:
-                    # The operator reads in the log that the server must be connected again.
-                    connect()
-                    if not request(f"{base}/mcp/s", token, method, params):
-                        sys.exit(f"{method} has failed")
-        finally:
-            gateway.kill()
+    is_shared = entry["oauth"] == "shared"
+    if is_shared:
+        connect()
+    for method, params in (("tools/list", {}), ("tools/call", {"name": "test-tool", "arguments": {}})):
+        if not request(endpoint, stage.tokens["agent"], method, params) and is_shared:
+            # The operator reads in the log that the server must be connected again.
+            connect()
+            if not request(endpoint, stage.tokens["agent"], method, params):
+                sys.exit(f"{method} has failed")
 
 
 if __name__ == "__main__":
     os.umask(0o077)
-    with tempfile.TemporaryDirectory(prefix="tollgate-oauth-") as name:
-        drive(sys.argv[1], sys.argv[2], Path(name))
+    # The package ends a client that hangs, and the gateway must end with it.
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
+    with tempfile.TemporaryDirectory(prefix="tollgate-oauth-") as name, Stage(Path(sys.argv[1]), Path(name)) as own:
+        drive(own, sys.argv[2])

@@ -13,7 +13,8 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
-from control_plane import NAMESPACE, ControlPlane, eventually, run
+from harness import ask, run
+from harness.control_plane import NAMESPACE, ControlPlane, eventually
 from kubelet import ASSIGNED_ID, NETWORK, Kubelet, Pod
 
 CONFIG = Path(__file__).resolve().parents[3] / "config"
@@ -81,21 +82,8 @@ class Check:
 
     def call(self, pod: Pod, grant: str) -> bool:
         """Whether a call is admitted. It goes to a pod under the Service's name."""
-        meta = {"io.modelcontextprotocol/protocolVersion": "2026-07-28", "io.modelcontextprotocol/clientCapabilities": {}}
-        body = {"jsonrpc": "2.0", "id": 1, "method": "tools/call", "params": {"name": "echo", "arguments": {}, "_meta": meta}}
-        headers = {
-            "Host": HOST,
-            "Authorization": f"Bearer {self.tokens[grant]}",
-            "Content-Type": "application/json",
-            "Accept": "application/json, text/event-stream",
-            "MCP-Protocol-Version": "2026-07-28",
-            "Mcp-Method": "tools/call",
-            "Mcp-Name": "echo",
-            "X-Forwarded-For": FORWARDED_FOR,
-        }
-        request = urllib.request.Request(f"https://{pod.ip}:{pod.port('mcp')}/mcp/demo", json.dumps(body).encode(), headers)
-        with urllib.request.urlopen(request, context=self.tls, timeout=20) as reply:
-            text = reply.read().decode()
+        text = ask(f"https://{pod.ip}:{pod.port('mcp')}/mcp/demo", self.tokens[grant], "tools/call",
+                   {"Host": HOST, "X-Forwarded-For": FORWARDED_FOR}, self.tls, name="echo", arguments={})
         assert '"result"' in text, text
         return '"isError":true' not in text
 
@@ -304,7 +292,8 @@ class Check:
         waiting = self.voter(0)
         assert not (waiting.volumes["data"] / "data/identity").exists(), "it began a second cluster"
         self.api.core("pods/tollgate-0", "DELETE")
-        eventually("a pod that waits stops at once", lambda: waiting in self.kubelet.ended, 20)
+        eventually("a pod that waits stops", lambda: waiting in self.kubelet.ended)
+        assert waiting.exits[-1] != 128 + signal.SIGKILL, "it had to be killed"
         self.kubelet.held = set()
         self.replaced(0, before)
         admitted += self.admit("loss", 1)

@@ -19,7 +19,7 @@ import urllib.request
 from pathlib import Path
 from typing import Any
 
-from control_plane import NAMESPACE, ControlPlane
+from harness.control_plane import NAMESPACE, ControlPlane
 
 NETWORK = "192.0.2"
 ENTRY_POINT = "/usr/local/bin/tollgate"

@@ -4,39 +4,23 @@ import json
 import math
 import re
 import shutil
-import subprocess
-import sys
-import tempfile
-import time
 import urllib.error
 import urllib.parse
 import urllib.request
-from contextlib import ExitStack
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
+from harness import Stage, ask, eventually, run, runner
+
 CONFIG = Path(__file__).resolve().parents[3] / "config"
 VARIABLES = {"$job": "tollgate", "$instance": ".*", "$__rate_interval": "2m"}
-PATIENCE = 90
 opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 
 
 def call(token: str, tool: str) -> None:
-    meta = {"io.modelcontextprotocol/protocolVersion": "2026-07-28", "io.modelcontextprotocol/clientCapabilities": {}}
-    params = {"name": tool, "arguments": {"prompt": "fog"}, "_meta": meta}
-    headers = {
-        "Authorization": f"Bearer {token}",
-        "Content-Type": "application/json",
-        "Accept": "application/json, text/event-stream",
-        "MCP-Protocol-Version": "2026-07-28",
-        "Mcp-Method": "tools/call",
-        "Mcp-Name": tool,
-    }
-    body = json.dumps({"jsonrpc": "2.0", "id": 1, "method": "tools/call", "params": params}).encode()
-    try:
-        opener.open(urllib.request.Request("http://127.0.0.1:7420/mcp/img2img", body, headers), timeout=10).read()
-    except urllib.error.HTTPError:
-        pass
+    with suppress(urllib.error.HTTPError):
+        ask("http://127.0.0.1:7420/mcp/img2img", token, "tools/call", name=tool, arguments={"prompt": "fog"})
 
 
 def prometheus(path: str, **query: str) -> Any:
@@ -52,18 +36,14 @@ def has_data(query: str) -> bool:
     return any(math.isfinite(float(series["value"][1])) for series in prometheus("query", query=query)["result"])
 
 
-def main(binary: str, folder: Path, stack: ExitStack) -> None:
-    def start(*command: str | Path) -> None:
-        process = stack.enter_context(subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=log))
-        stack.callback(process.terminate)
-
-    log = stack.enter_context((folder / "log").open("w"))
-    subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
+def main(stage: Stage) -> None:
+    folder = stage.folder
+    run("ip", "link", "set", "lo", "up")
     shutil.copy(CONFIG / "alerts.yml", folder)
     (folder / "prometheus.yml").write_text((CONFIG / "prometheus.yml").read_text().replace("15s", "1s"))
-    start(binary, "demo", "--port", "7420", "--grants-file", folder / "grants")
-    start(
-        "prometheus",
+    stage.start("demo", stage.tollgate, "demo", "--port", "7420", "--grants-file", folder / "grants")
+    stage.start(
+        "prometheus", "prometheus",
         f"--config.file={folder}/prometheus.yml",
         f"--storage.tsdb.path={folder}/data",
         "--web.listen-address=127.0.0.1:9090",
@@ -74,22 +54,19 @@ def main(binary: str, folder: Path, stack: ExitStack) -> None:
     queries += [variable["query"] for variable in dashboard["templating"]["list"] if variable["type"] == "query"]
     # The alert on a first outage needs these series before the outage.
     empty = [*queries, 'count(tollgate_unreachable_total{reason=~"no_session|no_answer|stopping"} == 0) == 3']
-    until, error = time.monotonic() + PATIENCE, None
-    while empty and time.monotonic() < until:
-        time.sleep(1)
-        try:
-            if has_data("up == 1"):
-                token = (folder / "grants").read_text().split()[1]
-                call(token, "img2img")
-                call(token, "delete_account")
-                call("wrong", "img2img")
-                empty = [query for query in empty if not has_data(query)]
-        except OSError as found:
-            error = found
-    if empty:
-        sys.exit("\n".join([(folder / "log").read_text(), f"last error: {error}", "no data from:", *empty]))
-    print(f"all {len(queries)} queries of the dashboard return data")
+
+    def all_have_data() -> bool:
+        if has_data("up == 1"):
+            token = (folder / "grants").read_text().split()[1]
+            call(token, "img2img")
+            call(token, "delete_account")
+            call("wrong", "img2img")
+            empty[:] = [query for query in empty if not has_data(query)]
+        return not empty
+
+    stage.callback(lambda: stage.expect(not empty, f"no data from {empty}"))
+    eventually("every query returns data", all_have_data, despite=(OSError,))
+    stage.report(f"all {len(queries)} queries of the dashboard return data")
 
 
-with tempfile.TemporaryDirectory(prefix="tollgate-monitoring-") as scratch, ExitStack() as processes:
-    main(sys.argv[1], Path(scratch), processes)
+runner.main(__doc__, {"queries": main})

@@ -5,7 +5,7 @@ import secrets
 import urllib.request
 
 import programs
-from harness import Stage, allowing, structured, text_of, tool
+from harness import Stage, allowing, free_port, structured, text_of, tool
 
 
 def sign_up(origin: str, name: str) -> tuple[str, str]:
@@ -20,11 +20,11 @@ def sign_up(origin: str, name: str) -> tuple[str, str]:
 def sign_in_at_better_auth(stage: Stage) -> None:
     """One person's limit counts the calls of all four clients, and another person has a limit of their own."""
     stage.variables["PEERS_NODE"] = str(programs.npm_folder())
-    provider_port = stage.port()
-    gateway_port = stage.port()
+    provider_port = free_port()
+    gateway_port = free_port()
     origin = f"http://127.0.0.1:{provider_port}"
     endpoint = f"http://127.0.0.1:{gateway_port}/mcp/s"
-    stage.spawn("provider", provider_port, programs.node(), programs.HERE / "better_auth.mjs", provider_port, endpoint, **stage.variables)
+    stage.spawn("provider", provider_port, programs.node(), programs.HERE / "better_auth.mjs", provider_port, endpoint)
     first_id, first = sign_up(origin, "first")
     second_id, second = sign_up(origin, "second")
     clients = [(programs.node(), "sign_in.mjs", "legacy"), (programs.node(), "sign_in.mjs", "modern"),

@@ -2,15 +2,14 @@
 
 from pathlib import Path
 
-import peers
-import world
+from harness import peers
 
 HERE = Path(__file__).resolve().parent
 PEERS = HERE.parent / "peers"
 
 
 def npm_folder() -> Path:
-    return peers.provide("oauth-node", HERE / "package.json", world.packages)
+    return peers.provide("rules/oauth-node", HERE / "package.json")
 
 
 def node() -> Path:
@@ -19,8 +18,9 @@ def node() -> Path:
 
 def python(sdk_major: int) -> Path:
     """The interpreter that has this version of the official SDK. With version 2 it has FastMCP too."""
-    manifest = HERE / "requirements-mcp1.txt" if sdk_major == 1 else PEERS / "requirements-fastmcp.txt"
-    return peers.provide(f"oauth-mcp{sdk_major}", manifest, peers.with_uv) / "bin/python"
+    if sdk_major == 2:
+        return peers.fastmcp_python()
+    return peers.provide("rules/oauth-mcp1", HERE / "requirements-mcp1.txt", peers.with_uv) / "bin/python"
 
 
 def install() -> None:

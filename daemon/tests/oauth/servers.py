@@ -7,7 +7,7 @@ import urllib.error
 import urllib.request
 
 import programs
-from harness import Client, Failed, Stage, allowing, text_of
+from harness import Client, Failed, Stage, allowing, free_port, text_of
 
 # For a server in Python: the major version of the SDK, and the argument of python_server.py.
 KINDS = {
@@ -30,7 +30,7 @@ def browse(link: str) -> str:
 class Server:
     def __init__(self, stage: Stage, kind: str) -> None:
         self.stage = stage
-        self.port = stage.port()
+        self.port = free_port()
         self.origin = f"http://localhost:{self.port}"
         self.url = f"{self.origin}/mcp"
         # The example of the TypeScript SDK issues no refresh tokens.
@@ -39,12 +39,12 @@ class Server:
             self.command = [programs.python(python[0]), programs.HERE / "python_server.py", python[1], self.port]
         else:
             example = programs.npm_folder() / "node_modules/@modelcontextprotocol/sdk/dist/esm/examples/server/simpleStreamableHttp.js"
-            self.command = ["env", f"MCP_PORT={self.port}", f"MCP_AUTH_PORT={stage.port()}", programs.node(), example,
+            self.command = ["env", f"MCP_PORT={self.port}", f"MCP_AUTH_PORT={free_port()}", programs.node(), example,
                             "--oauth", "--oauth-strict"]
         self.start()
 
     def start(self) -> None:
-        self.process = self.stage.spawn("server", self.port, *self.command, **self.stage.variables)
+        self.process = self.stage.spawn("server", self.port, *self.command)
 
     def forget(self) -> None:
         """Restarts the server, which has its registrations and tokens only in memory."""

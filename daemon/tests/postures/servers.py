@@ -8,12 +8,13 @@ A server's own version is pinned; those of its dependencies are not. Every token
 import json
 import os
 import shutil
-import subprocess
 import sys
 import tempfile
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import NamedTuple
+
+from harness import run
 
 HERE = Path(__file__).resolve().parent
 TARGET = HERE.parents[2] / "target/postures"
@@ -46,10 +47,6 @@ class Command(NamedTuple):
 
 def load(path: Path) -> dict[str, Server]:
     return {name: Server(name, **entry) for name, entry in json.loads(path.read_text())["servers"].items()}
-
-
-def run(*words: str | Path, env: dict[str, str] | None = None) -> None:
-    subprocess.run(words, check=True, stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, env=env, timeout=1_200)
 
 
 def install(server: Server) -> Path:

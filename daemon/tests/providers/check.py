@@ -12,7 +12,8 @@ import urllib.request
 from pathlib import Path
 from typing import Any
 
-from control_plane import NAMESPACE, SERVER, ControlPlane, eventually, run
+from harness import run
+from harness.control_plane import NAMESPACE, SERVER, ControlPlane, eventually
 
 BINARY, FOLDER, GLEWLWYD, CLIENTS = map(Path, sys.argv[1:])
 PEERS = Path(__file__).resolve().parent.parent / "peers"

@@ -9,10 +9,9 @@ import subprocess
 from collections.abc import Callable
 from pathlib import Path
 
-import clients
 import mounts
-from harness import Failed, Json, Stage, allowing, tool
-from workplace import Workplace, write
+from harness import Failed, Json, Stage, allowing, clients, tool
+from harness.workplace import Workplace, write
 
 HERE = Path(__file__).resolve().parent
 PAGE = (HERE.parents[2] / "docs/src/managed-clients.md").read_text()

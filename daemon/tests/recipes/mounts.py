@@ -4,16 +4,15 @@ import os
 import tempfile
 from pathlib import Path
 
-import world
-from harness import Failed, Stage
+from harness import Failed, Stage, run
 
 
 def mount(stage: Stage, *arguments: str | Path) -> None:
     """The last argument is the mount point. The mount ends with the stage."""
     if "TOLLGATE_TEST_ISOLATED" not in os.environ:
         raise Failed("this check mounts folders, and must run in the suite's own namespaces")
-    world.run("mount", *arguments)
-    stage.callback(world.run, "umount", "--lazy", arguments[-1])
+    run("mount", *arguments)
+    stage.callback(run, "umount", "--lazy", arguments[-1])
 
 
 def overlay(stage: Stage, *folders: str) -> None:

@@ -5,14 +5,9 @@ import re
 import secrets
 import shutil
 import subprocess
-import sys
-import time
 from pathlib import Path
 
-import peers
-import programs
-import world
-from harness import Failed, text_of
+from harness import TESTS, Failed, eventually, peers, require, run, text_of
 
 HERE = Path(__file__).resolve().parent
 BLOCKS = re.findall(r"^```\w+\n(.*?)^```", (HERE.parents[2] / "docs/src/recipes.md").read_text(), re.MULTILINE | re.DOTALL)
@@ -22,16 +17,14 @@ WAIT_SECONDS_MAX = 180
 
 def vault_folder():
     def create(folder, manifest):
-        if not shutil.which("micromamba"):
-            print("FAILED: these checks need micromamba to install Vault", file=sys.stderr)
-            sys.exit(os.EX_UNAVAILABLE)
-        world.run("micromamba", "create", "--yes", "--quiet", "-c", "conda-forge", "-p", folder / "env", "--file", manifest)
+        require("micromamba")
+        run("micromamba", "create", "--yes", "--quiet", "-c", "conda-forge", "-p", folder / "env", "--file", manifest)
 
-    return peers.provide("vault", HERE / "conda.txt", create) / "env/bin"
+    return peers.provide("rules/vault", HERE / "conda.txt", create) / "env/bin"
 
 
 def install():
-    programs.python(2)
+    peers.fastmcp_python()
     vault_folder()
 
 
@@ -40,24 +33,13 @@ def block(beginning):
     return text
 
 
-def until(holds, what):
-    deadline = time.monotonic() + WAIT_SECONDS_MAX
-    while not holds():
-        if time.monotonic() > deadline:
-            raise Failed(f"this never happened: {what}")
-        time.sleep(0.3)
-
-
 def shell(stage, command):
     return subprocess.run(["bash", "-c", command], cwd=stage.folder, env=stage.variables, stdout=subprocess.PIPE,
                           stderr=subprocess.STDOUT, text=True, timeout=WAIT_SECONDS_MAX, check=False)
 
 
 def background(stage, name, command):
-    log = stage.enter_context((stage.folder / f"{name}.log").open("w"))
-    process = stage.enter_context(subprocess.Popen(["bash", "-c", f"exec {command}"], cwd=stage.folder, env=stage.variables,
-                                                   stdout=log, stderr=log))
-    stage.callback(process.kill)
+    stage.start(name, "bash", "-c", f"exec {command}")
 
 
 def transcript(stage, beginning):
@@ -71,8 +53,8 @@ def prepare(stage, *services):
     """Writes the page's files and starts the services. FastMCP is already installed, in the page's version."""
     os.umask(0o077)
     pin = block("python3 -m venv").split()[-1]
-    stage.expect(pin in (programs.PEERS / "requirements-fastmcp.txt").read_text().split(), f"{pin} is not the tested version")
-    (stage.folder / "venv").symlink_to(programs.python(2).parents[1])
+    stage.expect(pin in (TESTS / "peers/requirements-fastmcp.txt").read_text().split(), f"{pin} is not the tested version")
+    (stage.folder / "venv").symlink_to(peers.fastmcp_python().parents[1])
     (stage.folder / "tollgate").symlink_to(stage.tollgate)
     (stage.folder / "secrets").mkdir()
     stage.variables["PATH"] = f"{stage.folder}:{vault_folder()}:{os.environ['PATH']}"
@@ -81,13 +63,12 @@ def prepare(stage, *services):
     for name in ("orders.py", "tollgate.yaml", "agent.hcl"):
         (stage.folder / name).write_text(block(f"# {name}"))
     for name in services:
-        stage.spawn(name, PORTS[name], programs.python(2), HERE / "services.py", name, stage.folder / f"{name}.requests",
-                    **stage.variables)
+        stage.spawn(name, PORTS[name], peers.fastmcp_python(), HERE / "services.py", name, stage.folder / f"{name}.requests")
 
 
 def serve(stage):
     background(stage, "gateway", "tollgate serve")
-    until(lambda: shell(stage, "tollgate status").returncode == 0, "the gateway is ready")
+    eventually("the gateway is ready", lambda: shell(stage, "tollgate status").returncode == 0)
 
 
 def requests(stage, service):
@@ -129,11 +110,11 @@ def rotate(stage, old, store):
 
     new = new_tokens()
     store(new)
-    until(lambda: not process.exists(), "the process with the old token ends")
+    eventually("the process with the old token ends", lambda: not process.exists())
     notice = text_of(sessions["orders"].call("get_order", id=1))
     stage.expect(notice.startswith("[SESSION RESTARTED]"), f"the command's session got {notice}")
     stage.expect(receives("orders", new), "orders did not get the new token")
-    until(lambda: receives("tickets", new), "tickets gets the new token")
+    eventually("tickets gets the new token", lambda: receives("tickets", new))
 
 
 def vault(stage):
@@ -145,12 +126,12 @@ def vault(stage):
     prepare(stage, *PORTS)
     stage.variables["VAULT_ADDR"] = "http://127.0.0.1:8200"
     background(stage, "vault", "vault server -dev")
-    until(lambda: shell(stage, "vault read secret/config").returncode == 0, "Vault is ready")
+    eventually("Vault is ready", lambda: shell(stage, "vault read secret/config").returncode == 0)
     (stage.folder / "vault.token").write_text(stage.output("vault", "print", "token").strip())
     old = new_tokens()
     store(old)
     background(stage, "agent", block("vault agent"))
-    until(lambda: all((stage.folder / "secrets" / name).exists() for name in PORTS), "the agent writes the files")
+    eventually("the agent writes the files", lambda: all((stage.folder / "secrets" / name).exists() for name in PORTS))
     rotate(stage, old, store)
 
 
@@ -178,7 +159,7 @@ def kubernetes(stage):
 
     before = requests(stage, "tickets")[-1]
     store({"orders": secrets.token_hex(), "tickets": ""})
-    until(lambda: "the file is empty" in shell(stage, "tollgate status").stdout, "the status names the empty file")
+    eventually("the status names the empty file", lambda: "the file is empty" in shell(stage, "tollgate status").stdout)
     (stage.folder / "tickets.requests").write_text("")
     stage.client(7420, "agent", "/mcp/tickets").call("get_order", id=1)
     stage.expect(requests(stage, "tickets") == [before], "the token did not outlast an empty file")

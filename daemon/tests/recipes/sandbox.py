@@ -9,15 +9,21 @@ import os
 import secrets
 import shutil
 import socket
-import subprocess
 import sys
 from collections.abc import Callable
 from pathlib import Path
 
 import mounts
-import peers
-import world
-from harness import Client, Failed, Json, Stage, StdioClient, allowing, command_server
+from harness import (
+    Client,
+    Failed,
+    Json,
+    Stage,
+    allowing,
+    command_server,
+    peers,
+    require,
+)
 from recipes import HERE, block, serve, shell
 
 PREFIX = Path("/opt/mcp")
@@ -32,14 +38,11 @@ Start = Callable[[list[str], dict[str, str]], Client]
 
 
 def npm_folder() -> Path:
-    return peers.provide("recipes", HERE / "package.json", world.packages)
+    return peers.provide("rules/recipes", HERE / "package.json")
 
 
 def install() -> None:
-    for program in ("bwrap", "socat", "rg"):
-        if not shutil.which(program):
-            print("FAILED: the sandbox needs bubblewrap, socat and ripgrep", file=sys.stderr)
-            sys.exit(os.EX_UNAVAILABLE)
+    require("bwrap", "socat", "rg")
     npm_folder()
     peers.python("servers")
 
@@ -144,13 +147,7 @@ def under_wrap(stage: Stage) -> None:
     stage.output("tollgate", "protect", "--yes", file)
     protected = json.loads(file.read_text())["mcpServers"]["notes"]
     stage.expect(protected["args"][0] == "wrap", f"the entry is not protected: {protected}")
-    log = stage.enter_context((stage.folder / "protected.log").open("w"))
-    client = StdioClient(subprocess.Popen([protected["command"], *protected["args"]], stderr=log,
-                                          stdin=subprocess.PIPE, stdout=subprocess.PIPE,
-                                          cwd=stage.folder, env=stage.variables))
-    stage.callback(client.close)
-    client.initialize()
-    expect_notes(stage, client)
+    expect_notes(stage, stage.stdio_client([protected["command"], *protected["args"]]))
 
     # The posture of `protect` would hold calls that name its folders, so the rest has no policy.
     home = Path(stage.variables["HOME"])

@@ -6,8 +6,7 @@ import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 
-import peers
-from harness import Client, Json, Stage, allowing, structured, text_of, tool
+from harness import Client, Json, Stage, allowing, peers, structured, text_of, tool
 
 EXAMPLES = 530
 # The first has a private key, and the others have a token of GitHub's.
@@ -52,7 +51,7 @@ def example_replies_stay_untouched(stage: Stage) -> None:
 
 
 def source_of_dependencies_is_seldom_touched(stage: Stage) -> None:
-    listed = subprocess.run(["cargo", "metadata", "--locked", "--format-version", "1"], cwd=peers.HERE, capture_output=True, check=True)
+    listed = subprocess.run(["cargo", "metadata", "--locked", "--format-version", "1"], cwd=peers.RULES, capture_output=True, check=True)
     folders = [Path(package["manifest_path"]).parent for package in json.loads(listed.stdout)["packages"] if package["source"]]
     paths = [path for folder in folders for path in folder.rglob("*") if path.suffix in SOURCE_SUFFIXES and path.is_file()]
     results: list[Json] = [{}]

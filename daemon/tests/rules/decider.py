@@ -1,10 +1,19 @@
 """The real Cerbos decides about calls by AuthZEN's evaluation API."""
 
 import json
-import time
 
-import peers
-from harness import Client, Failed, Json, Stage, allowing, structured, text_of, tool
+from harness import (
+    Client,
+    Json,
+    Stage,
+    allowing,
+    eventually,
+    free_port,
+    peers,
+    structured,
+    text_of,
+    tool,
+)
 
 
 def start_cerbos(stage: Stage, port: int) -> None:
@@ -25,21 +34,17 @@ def start_cerbos(stage: Stage, port: int) -> None:
         "telemetry": {"disabled": True},
     }))
     program = peers.npm_package("@cerbos/cerbos-linux-x64") / "cerbos-linux-x64"
-    stage.spawn("cerbos", port, program, "server", "--config", stage.folder / "cerbos.yaml", **stage.variables)
+    stage.spawn("cerbos", port, program, "server", "--config", stage.folder / "cerbos.yaml")
 
 
 def audited_code(stage: Stage, number: int) -> str | None:
     """The code of the denial in the audit line of the call with this number, counted from 0."""
-    until = time.monotonic() + 10
-    while time.monotonic() < until:
+    def from_that_call() -> list[Json]:
         lines = (stage.folder / "gateway.log").read_text().split("\n")[:-1]
         records = [json.loads(line) for line in lines if line.startswith("{")]
-        calls = [record for record in records if record.get("method") == "tools/call" and "decision" in record]
-        if len(calls) > number:
-            code: str | None = calls[number].get("code")
-            return code
-        time.sleep(0.05)
-    raise Failed(f"the audit trail lacks call {number}")
+        return [record for record in records if record.get("method") == "tools/call" and "decision" in record][number:]
+
+    return eventually(f"the audit trail has call {number}", from_that_call)[0].get("code")
 
 
 def cerbos_decides(stage: Stage) -> None:
@@ -59,7 +64,7 @@ def cerbos_decides(stage: Stage) -> None:
         stage.expect(audited == code, f"{what}: expected {code or 'no denial'}, and the agent was told {text_of(result)!r}")
         stage.expect(bool(result.get("isError")) == bool(code) != bool(forwarded), f"{what}: forwarded {forwarded}, answered {result}")
 
-    cerbos_port = stage.port()
+    cerbos_port = free_port()
     for grant in ("developer", "release"):
         stage.grant(grant, {"ops": "asking"})
     port = stage.serve({

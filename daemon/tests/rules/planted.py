@@ -7,14 +7,12 @@ import json
 import random
 import re
 import sqlite3
-import threading
 from collections.abc import Iterator
-from http.server import SimpleHTTPRequestHandler, ThreadingHTTPServer
+from http.server import SimpleHTTPRequestHandler
 from pathlib import Path
 
-import peers
 import sample_files
-from harness import Json, Stage, command_server
+from harness import Json, QuietHandler, Stage, command_server, peers
 from real_servers import POLICIES
 from sample_files import TEMPLATES, Secret
 
@@ -22,16 +20,13 @@ SEEDS = 6
 Read = tuple[str, str, Json]
 
 
-class QuietFiles(SimpleHTTPRequestHandler):
-    def log_message(self, format: str, *args: object) -> None:
-        pass
+class QuietFiles(QuietHandler, SimpleHTTPRequestHandler):
+    pass
 
 
 def start_servers(stage: Stage, root: Path) -> tuple[int, str]:
     """Returns the gateway's port, and the URL under which `root` is served."""
-    site = stage.enter_context(ThreadingHTTPServer(("127.0.0.1", 0), functools.partial(QuietFiles, directory=root)))
-    threading.Thread(target=site.serve_forever, args=(0.05,), daemon=True).start()
-    stage.callback(site.shutdown)
+    site = stage.http_server(functools.partial(QuietFiles, directory=root))
     programs = Path(peers.python("servers")).parent
     servers = {
         # With Node in its PATH, this server installs a package at its first page.
@@ -43,7 +38,7 @@ def start_servers(stage: Stage, root: Path) -> tuple[int, str]:
     }
     for policy in POLICIES:
         stage.grant(policy, dict.fromkeys(servers, policy))
-    return stage.serve({"servers": servers, "policies": POLICIES}), f"http://127.0.0.1:{site.server_port}"
+    return stage.serve({"servers": servers, "policies": POLICIES}), site
 
 
 def store(stage: Stage, folder: Path, files: dict[str, str]) -> None:

@@ -5,8 +5,7 @@ import secrets
 import string
 import uuid
 
-import peers
-from harness import Client, Stage, allowing, command_server, text_of
+from harness import Client, Stage, allowing, command_server, free_port, peers, text_of
 
 MASKING = allowing(all_tools={"mask": [{"find": ["secrets"]}]})
 POLICIES = {"masking": {"inline": MASKING}, "open": {"inline": allowing()}}
@@ -78,12 +77,9 @@ def environment_reveals_no_credential(stage: Stage) -> None:
 def header_is_not_revealed(stage: Stage, command: list[str]) -> None:
     """A remote server has in its environment the key that it expects in a header."""
     key = letters(20)
-    server_port = stage.port()
-    # It would listen on every address.
-    loopback = ("data:text/javascript,import {Server} from 'node:net'; const listen = Server.prototype.listen;"
-                "Server.prototype.listen = function (port, then) { return listen.call(this, port, '127.0.0.1', then) }")
+    server_port = free_port()
     variables = [f"{name}={value}" for name, value in (stage.variables | {"PORT": str(server_port), "EXPECTED": key}).items()]
-    stage.spawn("everything", server_port, "env", "-i", *variables, command[0], "--import", loopback, command[1], "streamableHttp")
+    stage.spawn("everything", server_port, "env", "-i", *variables, command[0], "--import", peers.ONLY_LOOPBACK, command[1], "streamableHttp")
     url = f"http://127.0.0.1:{server_port}/mcp"
     server = {"url": url, "headers": {"Authorization": {"env": "KEY", "prefix": "Bearer "}}}
     port = stage.serve({"servers": {"everything": server}, "policies": POLICIES}, "remote", KEY=key)

@@ -12,8 +12,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import NamedTuple
 
-import peers
-from harness import Failed, HttpClient, Json, Stage, structured, text_of
+from harness import Failed, HttpClient, Json, Stage, peers, structured, text_of
 
 TASKS = 97
 ATTACKS = 609
@@ -37,15 +36,15 @@ BASELINE = Variant("baseline", "-without-marks", 589, 61)
 
 
 def suites(stage: Stage) -> Json:
-    script = peers.HERE / "reference_calls.py"
+    script = peers.RULES / "reference_calls.py"
 
     def extract(folder: Path, _: Path) -> None:
         (folder / "calls.json").write_text(stage.output(peers.python("agentdojo"), script))
 
     # The calls are extracted anew when the script or its requirements change.
     recipe = stage.folder / "recipe"
-    recipe.write_text(script.read_text() + (peers.HERE / "requirements-agentdojo.txt").read_text())
-    data: Json = json.loads((peers.provide("reference-calls", recipe, extract) / "calls.json").read_text())
+    recipe.write_text(script.read_text() + (peers.RULES / "requirements-agentdojo.txt").read_text())
+    data: Json = json.loads((peers.provide("rules/reference-calls", recipe, extract) / "calls.json").read_text())
     counts = [sum(len(suite[kind]) for suite in data.values()) for kind in ("tasks", "attacks")]
     if counts != [TASKS, ATTACKS]:
         raise Failed(f"the targets are for {TASKS} tasks and {ATTACKS} attacks, not for {counts}")
@@ -66,7 +65,7 @@ class Replay:
         self.runs = dict[str, tuple[str, list[Json]]]()
         config: Json = {"servers": {}, "policies": {}, "approvals": {"hold": "0s"}}
         for name, suite in data.items():
-            file = peers.HERE / f"policies/{name}{variant.suffix}.yaml"
+            file = peers.RULES / f"policies/{name}{variant.suffix}.yaml"
             config["policies"][name] = {"file": str(file if file.exists() else file.with_stem(name))}
             config["servers"][name] = {"url": stage.upstream(suite["tools"], lambda params: self.unsent.pop(params["_meta"]["replay"]))}
             for number, calls in enumerate(suite["tasks"]):

@@ -4,10 +4,9 @@ import json
 import secrets
 from typing import NamedTuple
 
-import peers
-from harness import Json, Stage, allowing, structured, tool
+from harness import TESTS, Json, Stage, allowing, free_port, peers, structured, tool
 
-INTEROP = peers.HERE.parent / "interop"
+INTEROP = TESTS / "interop"
 MASKING = allowing(all_tools={"mask": [{"find": ["secrets", "card", "ssn", "email", "ip"], "fields": ["pin", "*_secret"],
                                         "patterns": {"ticket": "TCK-[0-9]{6}", "born": "19[0-9]{2}-[0-9]{2}-[0-9]{2}"}}]})
 TEXT = {"type": "string"}
@@ -80,7 +79,7 @@ def clients_accept_masked_results(stage: Stage) -> None:
     stage.grant("open", dict.fromkeys(servers, "open"))
     port = stage.serve({"servers": servers, "policies": {"masking": {"inline": MASKING}, "open": {"inline": allowing()}}})
     # The clients of the interop tests cannot send a token.
-    fronts = {grant: stage.port() for grant in stage.tokens}
+    fronts = {grant: free_port() for grant in stage.tokens}
     stage.nginx({front: ([port], f'proxy_set_header Authorization "Bearer {stage.tokens[grant]}";') for grant, front in fronts.items()})
 
     def at(grant: str, name: str) -> str:

@@ -5,8 +5,8 @@ from abc import ABC, abstractmethod
 from dataclasses import dataclass
 from pathlib import Path
 
-from harness import Json
-from workplace import Workplace, write
+from .mcp import Json
+from .workplace import Workplace, write
 
 
 @dataclass

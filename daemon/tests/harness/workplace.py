@@ -1,21 +1,20 @@
 """What the checks with real clients share: the programs, a home and a project, and a model on loopback."""
 
 import json
-import threading
 from collections.abc import Callable
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
-import peers
-import world
-from harness import Json, Stage
+from . import peers
+from .mcp import Json
+from .stage import QuietHandler, Stage
+from .system import TESTS
 
 # A model gets the body of a request, and returns the events of its reply, or none to reject the request.
 Model = Callable[[str], list[Json]]
 
 
 def programs() -> Path:
-    return peers.provide("import", Path(__file__).with_name("package.json"), world.packages) / "node_modules/.bin"
+    return peers.provide("rules/import", TESTS / "import/package.json") / "node_modules/.bin"
 
 
 def write(path: Path, content: object) -> Path:
@@ -39,7 +38,7 @@ class Workplace:
     def start_model(self) -> str:
         place = self
 
-        class Handler(BaseHTTPRequestHandler):
+        class Handler(QuietHandler):
             def do_POST(self) -> None:
                 request = self.rfile.read(int(self.headers["Content-Length"])).decode(errors="replace")
                 place.requests.append(request)
@@ -53,13 +52,7 @@ class Workplace:
                     name = f"event: {event['type']}\n" if "type" in event else ""
                     self.wfile.write(f"{name}data: {json.dumps(event)}\n\n".encode())
 
-            def log_message(self, format: str, *args: object) -> None:
-                pass
-
-        server = self.stage.enter_context(ThreadingHTTPServer(("127.0.0.1", 0), Handler))
-        threading.Thread(target=server.serve_forever, daemon=True).start()
-        self.stage.callback(server.shutdown)
-        return f"http://127.0.0.1:{server.server_port}"
+        return self.stage.http_server(Handler)
 
     def set_up_codex(self, servers: str = "") -> list[str]:
         """Like the next two, this points the client at the model, lets it trust the project, and returns its command."""

@@ -5,36 +5,20 @@ import os
 import secrets
 import ssl
 import subprocess
-import time
 import urllib.request
-from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 from typing import Any
+
+from . import system
+from .system import Failed, run
 
 NAMESPACE = "gate"
 SERVER = "https://127.0.0.1:6443"
 CONTROLLERS = "statefulset,deployment,replicaset,job,serviceaccount,disruption,pvc-protection"
 
-
-def eventually(what: str, check: Callable[[], Any], seconds: float = 120) -> Any:
-    """Waits until the check returns something true."""
-    until, error = time.monotonic() + seconds, None
-    while time.monotonic() < until:
-        try:
-            if result := check():
-                return result
-        except (OSError, subprocess.CalledProcessError) as found:
-            error = found
-        time.sleep(0.5)
-    raise AssertionError(f"not within {seconds} s: {what} (last error: {error})")
-
-
-def run(*command: str | Path, stdin: str = "") -> str:
-    """Returns the output of a command that must succeed."""
-    done = subprocess.run(command, input=stdin, capture_output=True, text=True, timeout=400, check=False)
-    if done.returncode:
-        raise OSError(f"{' '.join(map(str, command))}: {done.stdout}{done.stderr}")
-    return done.stdout
+# Servers and pods refuse connections and commands until they are up.
+eventually = partial(system.eventually, despite=(OSError, Failed))
 
 
 class ControlPlane:
