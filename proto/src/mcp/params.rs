@@ -3,13 +3,16 @@
 //! A tool's input schema marks arguments with `x-mcp-header`, and a call over HTTP repeats each of them in a header.
 //! [`declared`] reads these marks. Neither a Legacy client nor one on standard input sends the headers, so [`add`] makes them
 //! for a Modern server. A Legacy server does not check them, so [`first_wrong`] does that for a Modern client.
+//! What is behind the gateway may route by a header, while the policy has read the body, so
+//! [`add_checked`] passes on only those that agree with the body.
 
-use super::{encode_header, repeats};
+use super::{encode_header, names_argument, repeats};
 use crate::{
-    http1::Fields,
+    http1::{Field, Fields},
     scan::{Envelope, Value, value::Type},
 };
 
+const PREFIX: &str = "mcp-param-";
 /// Most headers of one tool.
 const HEADERS_MAX: usize = 32;
 /// The longest key on the way to a marked argument.
@@ -44,7 +47,7 @@ impl ParamHeader {
 pub fn declared(schema: Value<'_>) -> Vec<ParamHeader> {
     let own = schema.get("x-mcp-header").and_then(|name| name.as_str());
     let mut headers = Vec::from_iter(own.map(|name| ParamHeader {
-        name: format!("mcp-param-{name}"),
+        name: format!("{PREFIX}{name}"),
         path: Vec::new(),
     }));
     for (key, property) in schema.get("properties").iter().flat_map(Value::members) {
@@ -67,6 +70,40 @@ pub fn add(declared: &[ParamHeader], call: &Envelope<'_>, headers: &mut Fields) 
             let text = argument.as_str();
             let text = text.unwrap_or_else(|| String::from_utf8_lossy(argument.raw()));
             headers.insert_named(&header.name, &encode_header(&text));
+        }
+    }
+}
+
+/// The `Mcp-Param-*` headers of a request.
+#[inline]
+pub fn sent(headers: &Fields) -> impl Iterator<Item = Field<'_>> {
+    (headers.iter()).filter(|field| field.known().is_none() && field.name().starts_with(PREFIX))
+}
+
+/// Whether a header repeats the argument that it is declared for. `None`: it is not declared.
+pub fn agrees(declared: &[ParamHeader], call: &Envelope<'_>, field: Field<'_>) -> Option<bool> {
+    let header = (declared.iter()).find(|own| own.name.eq_ignore_ascii_case(field.name()))?;
+    let argument = header.argument(call);
+    Some(argument.is_some_and(|argument| repeats(field.value(), &argument)))
+}
+
+/// Adds the client's headers that repeat their arguments. One that is not declared belongs to the
+/// argument of its name.
+pub fn add_checked(
+    declared: &[ParamHeader],
+    call: &Envelope<'_>,
+    client: &Fields,
+    headers: &mut Fields,
+) {
+    for field in sent(client) {
+        let by_name = || {
+            (Value::new(call.arguments?).members())
+                .filter(|(key, _)| names_argument(&field.name()[PREFIX.len()..], key))
+                .map(|(_, argument)| repeats(field.value(), &argument))
+                .reduce(|all, one| all && one)
+        };
+        if agrees(declared, call, field).or_else(by_name) == Some(true) {
+            headers.append(field);
         }
     }
 }
@@ -130,6 +167,25 @@ mod tests {
         assert_eq!(wrong(&headers), None);
         headers.insert_named("mcp-param-zone", "4");
         assert_eq!(wrong(&headers), Some("mcp-param-Zone"));
+    }
+
+    #[test]
+    fn a_header_passes_only_if_it_repeats_its_argument() {
+        let declared = declared(Value::new(SCHEMA));
+        for (name, value, passes) in [
+            ("mcp-param-zone", "3", true),
+            ("mcp-param-zone", "2", false),
+            ("mcp-param-absent", "2", false),
+            ("mcp-param-other", "2", true),
+            ("mcp-param-other", "3", false),
+            ("mcp-param-at", "3", false),
+            ("mcp-param-unknown", "2", false),
+        ] {
+            let client = Fields::from_iter([(name, value)]);
+            let mut headers = Fields::default();
+            add_checked(&declared, &call(), &client, &mut headers);
+            assert_eq!(headers.named(name).is_some(), passes, "{name}: {value}");
+        }
     }
 
     #[test]

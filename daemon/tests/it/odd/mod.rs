@@ -68,7 +68,9 @@ fn serve(stream: TcpStream, script: &Mutex<Script>) -> Option<()> {
             .read_exact(&mut vec![0; length?.parse().ok()?])
             .ok()?;
         let mut reply = None;
-        if !head.iter().any(|line| line.ends_with("server/discover")) {
+        let is_of_gateway =
+            |line: &String| line.ends_with("server/discover") || line.ends_with("tools/list");
+        if !head.iter().any(is_of_gateway) {
             head.sort();
             let mut script = script.lock().unwrap();
             script.received.extend(head);

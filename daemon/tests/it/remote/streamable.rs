@@ -214,27 +214,50 @@ fn so_is_one_that_wants_it_only_for_calls() {
 }
 
 #[test]
-fn a_header_that_repeats_a_nested_argument_travels_unless_it_is_wrong() {
-    let (upstream, token) = (upstream(), new_token());
-    let policy = inline("p", &json!({ "version": "1", "default": "allow" }));
-    let gate = Gate::before(&upstream, &policy, &[("g", &token, "p")], "");
-    for (tenant, travels) in [
-        (json!({ "id": "acme" }), true),
-        (json!("acme"), true),
-        (json!("other"), false),
+fn a_header_travels_only_if_it_repeats_the_argument_that_the_present_schema_marks() {
+    let marked = Arc::new(std::sync::Mutex::new("id"));
+    let listed = marked.clone();
+    let server = support::played::played(true, move |asked| {
+        if asked.method != "tools/list" {
+            return asked.text(asked.head.contains("mcp-param-tenant: acme"));
+        }
+        let key = *listed.lock().unwrap();
+        let owner = json!({ "properties": { key: { "x-mcp-header": "Tenant" } } });
+        let schema = json!({ "type": "object", "properties": { "owner": owner } });
+        asked.result(json!({ "tools": [{ "name": "echo", "inputSchema": schema }] }));
+    });
+    let token = new_token();
+    let servers = json!({ "s": server.entry() });
+    let gate = Gate::start(&support::calls::config(&servers, &json!({}), &[&token]));
+    for (key, arguments, travels) in [
+        (
+            "id",
+            json!({ "owner": { "id": "x" }, "tenant": "acme" }),
+            false,
+        ),
+        (
+            "id",
+            json!({ "owner": { "id": "acme" }, "tenant": "x" }),
+            true,
+        ),
+        ("id", json!({ "owner": { "name": "acme" } }), false),
+        ("name", json!({ "owner": { "name": "acme" } }), true),
+        ("name", json!({}), false),
     ] {
-        let params = json!({ "name": "echo", "arguments": { "tenant": tenant } });
-        let body = Client::modern_body("tools/call", params).to_string();
-        let headers = [
-            ("MCP-Protocol-Version", "2026-07-28"),
-            ("Mcp-Method", "tools/call"),
-            ("Mcp-Name", "echo"),
-            ("Mcp-Param-Tenant", "acme"),
-        ];
-        gate.client("s", &token)
-            .request("POST", &headers, body.as_bytes());
-        let request = upstream.recorder().requests().pop().unwrap();
-        assert_eq!(request.header("mcp-param-tenant").is_some(), travels);
+        *marked.lock().unwrap() = key;
+        for (endpoint, name) in [("s", "echo"), ("", "s_echo")] {
+            let params = json!({ "name": name, "arguments": arguments });
+            let body = Client::modern_body("tools/call", params).to_string();
+            let headers = [
+                ("MCP-Protocol-Version", "2026-07-28"),
+                ("Mcp-Method", "tools/call"),
+                ("Mcp-Name", name),
+                ("Mcp-Param-Tenant", "acme"),
+            ];
+            let reply = (gate.client(endpoint, &token)).request("POST", &headers, body.as_bytes());
+            let has_arrived = support::calls::text(&reply.message());
+            assert_eq!(has_arrived, travels.to_string(), "{name} {arguments}");
+        }
     }
 }
 

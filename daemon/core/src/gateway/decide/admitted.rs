@@ -1,6 +1,12 @@
 //! Makes the parts of an exchange for a message that has passed every check.
 
-use super::{Message, checks::Admission, edits::Edits, outgoing, reply_rules};
+use super::{
+    Message,
+    checks::Admission,
+    edits::Edits,
+    outgoing::{self, ParamSource},
+    reply_rules,
+};
 use crate::{
     base::{
         budget::UNCOUNTED_BYTES,
@@ -30,7 +36,6 @@ use crate::{
 };
 use bytes::Bytes;
 use proto::{
-    admit::target_of,
     held::ForwardedCall,
     http1::{FieldName, Fields},
     id::RequestId,
@@ -86,7 +91,7 @@ impl Admitted {
         message: &mut Message<'_>,
         (binding, view): (&Binding, &View),
         admission: Admission,
-        adds_param_headers: bool,
+        param_source: ParamSource,
         recorder: &mut Recorder,
     ) -> Result<Self, LocalReply> {
         let Message {
@@ -173,7 +178,7 @@ impl Admitted {
             decision, progress, ..
         } = &mut admitted;
         if view.rules.any || !calls_tool {
-            let response = ResponseKind::of(envelope.method, target_of(envelope));
+            let response = ResponseKind::of_request(envelope);
             reply_rules::apply(decision, progress, &binding.server, response);
         }
         if let Some(session) = decision.session_key().filter(|_| answers_user(envelope)) {
@@ -181,7 +186,7 @@ impl Admitted {
         }
 
         let body = admitted.edited(message, binding, admission.is_counted, recorder)?;
-        let mut call = admitted.call(context, message, body, adds_param_headers)?;
+        let mut call = admitted.call(context, message, body, param_source)?;
         if let Some(trace) = recorder.trace() {
             trace.carry_on(&mut call.headers);
         }
@@ -203,7 +208,7 @@ impl Admitted {
         let session = protocol.session.as_ref();
         let generation = target.generation(session);
         let version = session.map(|session| session.version);
-        let mut headers = headers::up(&context.headers, Era::Legacy, version, None);
+        let mut headers = headers::up(&context.headers, Era::Legacy, version);
         let (kind, cut) = if matches!(target, Target::End(_)) {
             (ExchangeKind::Close, CutWatch::default())
         } else {
@@ -371,7 +376,7 @@ impl Admitted {
         context: &RequestContext,
         message: &Message<'_>,
         body: Bytes,
-        adds_param_headers: bool,
+        param_source: ParamSource,
     ) -> Result<Call, LocalReply> {
         let decision = &*self.decision;
         let deadline = if decision.path.may_be_asked {
@@ -381,7 +386,7 @@ impl Admitted {
         };
         let progress_token = message.envelope.progress_token;
         Ok(Call {
-            headers: self.headers(context, message, adds_param_headers)?,
+            headers: self.headers(context, message, param_source)?,
             body,
             expects: decision.id.clone().map(|id| ExpectedReply {
                 id,
@@ -400,7 +405,7 @@ impl Admitted {
         &self,
         context: &RequestContext,
         message: &Message<'_>,
-        adds_param_headers: bool,
+        param_source: ParamSource,
     ) -> Result<Fields, LocalReply> {
         let decision = &*self.decision;
         let caller = &decision.caller;
@@ -408,11 +413,14 @@ impl Admitted {
         let opens = matches!(decision.kind, ExchangeKind::Initialize);
         let session = decision.session.as_ref().filter(|_| !opens);
         let version = session.map(|session| session.version);
-        let mut headers = headers::up(&context.headers, decision.era, version, envelope.arguments);
+        let mut headers = headers::up(&context.headers, decision.era, version);
         if let Some(prepared) = message.prepared {
             prepared.replace_headers(envelope, &mut headers);
         }
-        if adds_param_headers {
+        if param_source == ParamSource::Client {
+            outgoing::pass_param_headers(decision, envelope, &context.headers, &mut headers);
+        }
+        if param_source == ParamSource::Gateway {
             outgoing::add_param_headers(decision.shared(), caller, envelope, &mut headers);
         } else if decision.calls_tool && decision.era == Era::Modern && message.target.is_bridge() {
             outgoing::check_param_headers(decision, envelope, &headers)?;

@@ -1,6 +1,7 @@
 //! Turns a checked message and its target into what is sent: the headers, the translation for a Modern server, and what a shared
 //! connection must know of its client.
 
+use super::Message;
 use crate::{
     base::{
         clock,
@@ -10,6 +11,7 @@ use crate::{
         exchange::{CallResources, Continuation, Decision, Outgoing, affinity, rounds::Rounds},
         request::{
             access::Caller,
+            context::RequestContext,
             error::{self, LocalReply},
             state::{SharedState, Worker},
         },
@@ -258,13 +260,68 @@ fn with_declared<T>(
     ))
 }
 
-/// Whether the tool of a call declares `Mcp-Param-*` headers. `None`: no list has shown that tool.
-pub fn has_param_headers(
+/// Whose `Mcp-Param-*` headers a server gets.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub enum ParamSource {
+    #[default]
+    Nobody,
+    Client,
+    /// The client is Legacy, or a rule has changed its arguments.
+    Gateway,
+}
+
+#[derive(Default)]
+pub struct ParamPlan {
+    pub source: ParamSource,
+    /// The tool's schema is not known, or the client may know a newer one.
+    pub needs_list: bool,
+}
+
+#[inline]
+pub fn plan_param_headers(
     shared: &SharedState,
-    caller: &Caller,
+    context: &RequestContext,
+    message: &Message<'_>,
+) -> ParamPlan {
+    let call = message.envelope;
+    let era = message.protocol.era;
+    if call.method != "tools/call" {
+        return ParamPlan::default();
+    }
+    let is_edited = (message.prepared).is_some_and(|prepared| prepared.has_new_arguments);
+    if message.target.translates(era) || is_edited && era == Era::Modern {
+        return match with_declared(shared, &context.caller, call, <[_]>::len) {
+            Some(0) => ParamPlan::default(),
+            declared => ParamPlan {
+                source: ParamSource::Gateway,
+                needs_list: declared.is_none(),
+            },
+        };
+    }
+    let sent = || params::sent(&context.headers);
+    if era == Era::Legacy || sent().next().is_none() {
+        return ParamPlan::default();
+    }
+    let all_agree = with_declared(shared, &context.caller, call, |declared| {
+        sent().all(|field| params::agrees(declared, call, field) == Some(true))
+    });
+    ParamPlan {
+        source: ParamSource::Client,
+        needs_list: all_agree != Some(true),
+    }
+}
+
+/// Adds the client's `Mcp-Param-*` headers, as far as they agree with the call.
+pub fn pass_param_headers(
+    decision: &Decision,
     call: &Envelope<'_>,
-) -> Option<bool> {
-    with_declared(shared, caller, call, |declared| !declared.is_empty())
+    client: &Fields,
+    headers: &mut Fields,
+) {
+    let mut add = |declared: &[ParamHeader]| params::add_checked(declared, call, client, headers);
+    if with_declared(decision.shared(), &decision.caller, call, &mut add).is_none() {
+        add(&[]);
+    }
 }
 
 /// Adds the `Mcp-Param-*` headers of a call whose client cannot know them.

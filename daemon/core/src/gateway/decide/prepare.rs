@@ -14,6 +14,7 @@ use crate::{
 use bytes::Bytes;
 use proto::{
     admit::target_of,
+    held::RecordedArguments,
     http1::{FieldName, Fields},
     mask::is_written_back,
     mcp::{self, bridge::with_params},
@@ -44,6 +45,8 @@ pub struct Prepared {
     pub denial: Option<Denial<'static>>,
     /// What the masks and `set` have done, for the record.
     arguments: PreparedArguments,
+    /// What `audit_args` keeps of large arguments. `rules` masks small ones itself.
+    pub recorded: Option<RecordedArguments>,
 }
 
 /// Notes that the caller is at work, and returns whether [`message`] has anything to do.
@@ -55,6 +58,7 @@ pub fn is_needed(shared: &SharedState, context: &RequestContext, message: &Envel
     target_of(message).is_some()
         && (note_activity(shared, context).is_some()
             || context.view.rules.edits_calls
+            || message.raw.len() > turns::ASIDE_BYTES
             || written_back(shared, context, message).is_some())
 }
 
@@ -108,7 +112,10 @@ async fn edited(
         Ok(name) => Target { name, ..called },
         Err(shown) => {
             let why = format!("This tool is called \"{shown}\" here");
-            return refused(Code::Hidden, "(renamed)", why);
+            return Prepared {
+                recorded: recorded_aside(shared, caller, called, message.arguments).await,
+                ..refused(Code::Hidden, "(renamed)", why)
+            };
         }
     };
     let mut arguments = PreparedArguments::default();
@@ -128,6 +135,8 @@ async fn edited(
         };
     }
     let new_arguments = arguments.arguments.take();
+    let forwarded = new_arguments.as_deref().or(message.arguments);
+    let recorded = recorded_aside(shared, caller, target, forwarded).await;
     let has_new_arguments =
         (new_arguments.as_deref()).is_some_and(|new| Some(new) != message.arguments);
     let body = (target.name != called.name || new_arguments.is_some()).then(|| {
@@ -145,6 +154,7 @@ async fn edited(
         refusal: None,
         answer_refusal: None,
         denial: arguments.denial.take(),
+        recorded,
         arguments,
     }
 }
@@ -182,6 +192,32 @@ fn aside(
     })
 }
 
+/// Masks large arguments for the audit trail on another thread, for the same reason.
+async fn recorded_aside(
+    shared: &SharedState,
+    caller: &Caller,
+    target: Target<'_>,
+    arguments: Option<&[u8]>,
+) -> Option<RecordedArguments> {
+    let arguments =
+        arguments.filter(|json| json.len() > turns::ASIDE_BYTES && shared.tenancy().takes_turns)?;
+    let binding = caller.grant.servers.get(&caller.server)?;
+    let policy = (binding.policy.clone()).filter(|policy| policy.uses.audits_arguments)?;
+    let credentials = binding.server.rules.credentials.clone();
+    let arguments = caller.bytes.counted(arguments.to_vec().into());
+    let kind = target.kind;
+    let name = target.name.to_owned();
+    let masking = turns::aside(&caller.grant.id, move || {
+        RecordedArguments::of(
+            &policy,
+            Target { kind, name: &name },
+            &arguments,
+            &credentials,
+        )
+    });
+    masking.await.ok()?
+}
+
 impl Prepared {
     pub fn note_in(&mut self, recorder: &mut Recorder) {
         let arguments = std::mem::take(&mut self.arguments);
@@ -195,8 +231,7 @@ impl Prepared {
         }
     }
 
-    /// Makes the header that repeats a call's name agree with its new body, and removes those that
-    /// repeat its old arguments. `decide` makes these anew.
+    /// Makes the header that repeats a call's name agree with its new body.
     #[cold]
     pub fn replace_headers(&self, call: &Envelope<'_>, headers: &mut Fields) {
         if self.body.is_some()
@@ -204,9 +239,6 @@ impl Prepared {
             && let Some(name) = &call.name
         {
             headers.insert(FieldName::McpName, &mcp::encode_header(name));
-        }
-        if self.has_new_arguments && call.meta_version.is_some() {
-            headers.retain(|field| !field.name().starts_with("mcp-param-"));
         }
     }
 }

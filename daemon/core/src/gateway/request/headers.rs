@@ -5,8 +5,7 @@ use crate::base::bounds::Bounds;
 use proto::{
     grant::is_token_shaped,
     http1::{Field, FieldName, Fields},
-    mcp::{Era, Headers, MODERN, encode_header, names_argument, repeats},
-    scan::{Value, value::Type},
+    mcp::{Era, Headers, MODERN, encode_header},
 };
 
 /// Between nodes alone: the server that was chosen at an endpoint for several.
@@ -14,9 +13,6 @@ pub const MEMBER: &str = "tollgate-server";
 
 /// Between nodes alone: the gateway's URL as a person's client knows it, for which the token was issued.
 pub const BASE: &str = "tollgate-url";
-
-/// What the names of headers begin with that repeat an argument.
-const PARAM: &str = "mcp-param-";
 
 /// `Accept` of a client that takes both kinds of replies, as most clients write it.
 const ACCEPT: &str = "application/json, text/event-stream";
@@ -175,17 +171,13 @@ pub fn for_rules(headers: &Fields) -> Headers<'_> {
 
 /// The few headers that travel to the server: everything else, the client's credentials above all, stays here. `version` is
 /// what a session negotiated, for clients that do not name it.
-pub fn up(client: &Fields, era: Era, version: Option<&str>, arguments: Option<&[u8]>) -> Fields {
-    let (mut headers, mut has_params) = (Fields::default(), false);
+pub fn up(client: &Fields, era: Era, version: Option<&str>) -> Fields {
+    let mut headers = Fields::default();
     headers.insert(FieldName::Accept, ACCEPT);
     for field in client.iter() {
         if travels(field, era) {
             headers.append(field);
         }
-        has_params |= field.known().is_none() && field.name().starts_with(PARAM);
-    }
-    if has_params && era == Era::Modern {
-        add_params(&mut headers, client, arguments);
     }
     if let Some(version) = version
         && !headers.contains(FieldName::McpProtocolVersion)
@@ -193,26 +185,6 @@ pub fn up(client: &Fields, era: Era, version: Option<&str>, arguments: Option<&[
         headers.insert(FieldName::McpProtocolVersion, version);
     }
     headers
-}
-
-/// Adds the headers that repeat an argument, except those that repeat it wrongly: what is behind the gateway may route by the
-/// header, while the policy was evaluated on the body.
-fn add_params(headers: &mut Fields, client: &Fields, arguments: Option<&[u8]>) {
-    let mut params: Vec<_> = client
-        .iter()
-        .filter_map(|field| Some((field.name().strip_prefix(PARAM)?, field)))
-        .collect();
-    for (key, argument) in arguments.map(Value::new).iter().flat_map(Value::members) {
-        params.retain(|(param, field)| {
-            // A schema may mark `tenant.id` as `Tenant`, and only the server knows which property is meant.
-            !names_argument(param, &key)
-                || argument.kind() == Type::Object
-                || repeats(field.value(), &argument)
-        });
-    }
-    for (_, field) in params {
-        headers.append(field);
-    }
 }
 
 /// Whether the header travels to the server.
@@ -291,14 +263,13 @@ mod tests {
             ("tracestate", "a=1"),
             ("tracestate", "b=2"),
         ]);
-        let modern = up(&client, Era::Modern, None, Some(br#"{"region":"eu"}"#));
+        let modern = up(&client, Era::Modern, None);
         assert_eq!(
             names(&modern),
             [
                 "accept",
                 "mcp-method",
                 "mcp-name",
-                "mcp-param-region",
                 "mcp-protocol-version",
                 "traceparent",
                 "tracestate"
@@ -306,7 +277,7 @@ mod tests {
         );
         // W3C Trace Context section 3.3.1: a list that may come in several lines.
         assert_eq!(modern.all(FieldName::Tracestate).count(), 2);
-        let legacy = up(&client, Era::Legacy, None, None);
+        let legacy = up(&client, Era::Legacy, None);
         assert_eq!(
             names(&legacy),
             [
@@ -317,26 +288,6 @@ mod tests {
                 "tracestate"
             ],
         );
-    }
-
-    #[test]
-    fn a_header_that_repeats_an_argument_wrongly_stays_here() {
-        let client = map(&[("mcp-param-region", "us"), ("mcp-param-other", "x")]);
-        for (arguments, travel) in [
-            (
-                r#"{"region":"us"}"#,
-                &["mcp-param-other", "mcp-param-region"][..],
-            ),
-            (r#"{"region":"eu"}"#, &["mcp-param-other"]),
-            (r#"{"Region":["us"]}"#, &["mcp-param-other"]),
-            ("{}", &["mcp-param-other", "mcp-param-region"]),
-        ] {
-            let headers = up(&client, Era::Modern, None, Some(arguments.as_bytes()));
-            let params = names(&headers)
-                .into_iter()
-                .filter(|name| name.starts_with(PARAM));
-            assert!(params.eq(travel.iter().copied()), "{arguments}");
-        }
     }
 
     #[test]
