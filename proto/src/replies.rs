@@ -24,6 +24,7 @@ mod message;
 mod rules;
 mod screen;
 mod size;
+mod suggestions;
 #[cfg(test)]
 mod tests;
 
@@ -49,6 +50,15 @@ use json::JsonReader;
 
 /// Why a reply is refused whose server has answered once too often: it may be for another grant.
 pub const ANOTHER: &str = "it answers another request";
+
+/// A reply has the id of another request than the awaited one.
+struct ForAnother;
+
+impl From<ForAnother> for String {
+    fn from(_: ForAnother) -> Self {
+        ANOTHER.to_owned()
+    }
+}
 /// The ids that servers give the errors of their transport, before they have read the request's.
 const TRANSPORT_IDS: [&[u8]; 3] = [br#""server-error""#, br#""""#, b"-1"];
 
@@ -246,6 +256,7 @@ impl Awaited<'_> {
         self.rules.is_some_and(|rules| match rules.response {
             ResponseKind::Definitions => rules.guards_lists() || rules.edits_definitions,
             ResponseKind::Unknown => self.request == RequestKind::Stream && rules.guards_lists(),
+            ResponseKind::Suggestions(_) => rules.has_sections,
             ResponseKind::Of(..) | ResponseKind::OfTask(_) => false,
         })
     }
@@ -261,7 +272,7 @@ impl Awaited<'_> {
         kind: Kind,
         id: Option<&[u8]>,
         is_tool_error: bool,
-    ) -> Result<Option<(Outcome, Kind)>, &'static str> {
+    ) -> Result<Option<(Outcome, Kind)>, ForAnother> {
         let (Kind::Result | Kind::Error(_), Some(id)) = (kind, id) else {
             return Ok(None);
         };
@@ -271,12 +282,12 @@ impl Awaited<'_> {
 
     /// Whether a reply with this id is the awaited one. An error: it is somebody else's.
     #[inline]
-    fn is_answered_by(&self, id: &[u8]) -> Result<bool, &'static str> {
+    fn is_answered_by(&self, id: &[u8]) -> Result<bool, ForAnother> {
         match self.id {
             Some(ours) if is_same_id(id, ours) => Ok(true),
             _ if id == b"null" || self.request == RequestKind::Stream => Ok(false),
             _ if self.has_failed() && TRANSPORT_IDS.contains(&id) => Ok(false),
-            _ => Err(ANOTHER),
+            _ => Err(ForAnother),
         }
     }
 }

@@ -1,6 +1,10 @@
 //! Lists of tools, prompts and resources, and a server's instructions, as the rules let a client see them.
 
-use super::{Awaited, Reading, rules::ReplyRules};
+use super::{
+    Awaited, Reading,
+    rules::{ReplyRules, ResponseKind},
+    suggestions,
+};
 use crate::{
     mcp::{DefinitionKind, Era},
     policy::ir::{Target, TargetKind},
@@ -78,6 +82,18 @@ pub(super) fn edited(
     {
         changes.push((key, None));
     }
+    if let Some(policy) = awaited.policy.filter(|_| rules.has_sections)
+        && let Some(resources) = policy.section(TargetKind::Resource)
+        && let Some(completion) = only_member(result, "completion")?
+    {
+        let params = if let ResponseKind::Suggestions(params) = &rules.response {
+            params.as_deref()
+        } else {
+            None
+        };
+        let shown = suggestions::filtered(completion, params, resources);
+        changes.extend(shown.map(|shown| ("completion", Some(shown))));
+    }
     let change = |result: &mut Object<'_>| {
         for (key, list) in &changes {
             match list {
@@ -94,7 +110,10 @@ pub(super) fn edited(
         .then(|| Object::edited_valid(response, |response| response.edit("result", change))))
 }
 
-fn only_member<'v>(object: Value<'v>, key: &'v str) -> Result<Option<Value<'v>>, String> {
+pub(super) fn only_member<'v>(
+    object: Value<'v>,
+    key: &'v str,
+) -> Result<Option<Value<'v>>, String> {
     let exact = object.get(key);
     match spelled_like(object, key).count() > usize::from(exact.is_some()) {
         true => Err(format!("a list with another spelling of `{key}`")),

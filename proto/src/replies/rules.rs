@@ -1,13 +1,15 @@
 //! What a policy and a server's configuration ask of the messages in one reply, and what became of them.
 
+use super::suggestions;
 use crate::{
+    admit::target_of,
     mask::{DeclaredHandles, FindCounts, Mask, MaskSide},
     mcp::{DefinitionKind, overrides::ToolOverrides},
     policy::{
         Policy, Rating,
         ir::{ResultMax, Target, TargetKind},
     },
-    scan::Value,
+    scan::{Envelope, Value, splice::spelled_like},
 };
 
 use std::sync::Arc;
@@ -32,9 +34,23 @@ pub enum ResponseKind {
     OfTask(Box<str>),
     /// It belongs to no known call, such as a response on a resumed stream.
     Unknown,
+    /// Values for a template of resources. It has the request's `params`, unless they are too long.
+    Suggestions(Option<Box<[u8]>>),
 }
 
 impl ResponseKind {
+    pub fn of_request(request: &Envelope<'_>) -> Self {
+        if request.method == "completion/complete"
+            && let Some(params) = request.params
+            && spelled_like(Value::new(params), "ref")
+                .any(|reference| spelled_like(reference, "uri").next().is_some())
+        {
+            let fits = params.len() <= suggestions::BYTES_MAX;
+            return Self::Suggestions(fits.then(|| params.into()));
+        }
+        Self::of(request.method, target_of(request))
+    }
+
     pub fn of(method: &str, target: Option<Target<'_>>) -> Self {
         match (target, method) {
             (Some(target), _) => Self::Of(target.kind, target.name.into()),
@@ -82,7 +98,9 @@ impl ReplyRules {
                 kind: TargetKind::Tool,
                 name,
             }),
-            ResponseKind::Definitions | ResponseKind::Unknown => None,
+            ResponseKind::Definitions | ResponseKind::Unknown | ResponseKind::Suggestions(_) => {
+                None
+            }
         };
         Self {
             own_masks: policy

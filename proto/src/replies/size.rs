@@ -93,12 +93,15 @@ pub(super) fn cut(
     let is_tool = match kind {
         _ if result.text("resultType").as_deref() == Some("input_required") => return None,
         ResponseKind::Of(kind, _) => *kind == TargetKind::Tool,
-        ResponseKind::Unknown | ResponseKind::OfTask(_)
+        ResponseKind::Unknown | ResponseKind::OfTask(_) | ResponseKind::Suggestions(_)
             if LISTS.iter().any(|key| result.get(key).is_some()) =>
         {
             result.get("content").is_some()
         }
-        ResponseKind::Unknown | ResponseKind::OfTask(_) | ResponseKind::Definitions => return None,
+        ResponseKind::Unknown
+        | ResponseKind::OfTask(_)
+        | ResponseKind::Definitions
+        | ResponseKind::Suggestions(_) => return None,
     };
     let (result, missing_bytes) = match shortened_with_structure(&result, whole.len(), bytes_max) {
         Some(shortened) => shortened,

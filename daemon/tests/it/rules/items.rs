@@ -23,6 +23,9 @@ fn library(is_modern: bool) -> Played {
             "prompts/get" => {
                 json!({ "messages": [{ "role": "user", "content": { "type": "text", "text": card() } }] })
             }
+            "completion/complete" => {
+                json!({ "completion": { "values": ["docs/a", "hr/pay"], "total": 2 } })
+            }
             _ => json!({}),
         };
         asked.result(result);
@@ -99,6 +102,30 @@ fn what_is_denied_leaves_the_lists_and_cannot_be_read_completed_or_subscribed_to
         ] {
             let reply = request(method, params.clone());
             assert!(reply["error"].is_object(), "{method} {params}: {reply}");
+        }
+    });
+}
+
+#[test]
+fn a_suggestion_that_names_a_denied_resource_is_left_out() {
+    let _simulation = Simulation::start();
+    in_both_eras(|request| {
+        let template = json!({ "type": "ref/resource", "uri": "file:///{root}/{+path}" });
+        let prompt = json!({ "type": "ref/prompt", "name": "summarize" });
+        let all = json!({ "values": ["docs/a", "hr/pay"], "total": 2 });
+        for (of, root, expected) in [
+            (&template, "srv", &json!({ "values": ["docs/a"] })),
+            (&template, "etc", &json!({ "values": [] })),
+            (&template, "srv/docs", &all),
+            (&prompt, "etc", &all),
+        ] {
+            let params = json!({
+                "ref": of,
+                "argument": { "name": "path", "value": "" },
+                "context": { "arguments": { "root": root } },
+            });
+            let reply = request("completion/complete", params);
+            assert_eq!(&reply["result"]["completion"], expected, "{root}: {reply}");
         }
     });
 }
