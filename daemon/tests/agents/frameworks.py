@@ -75,7 +75,10 @@ def connected_pause(stage: Stage, route: Route, client: str) -> None:
         expect_thoughts(1, think(agent), "before the pause")
         time.sleep(PAUSE_SECONDS)
         result = think(agent)
-        # A client of 2026-07-28 cannot be told from a new one, which must get its result.
+        if not has_session(client, route):
+            if "[SESSION RESTARTED]" not in result:
+                raise Failed(f"after the pause: expected the notice of a restart, not {result[:300]!r}")
+            result = think(agent)
         expect_thoughts(2 if has_session(client, route) else 1, result, "after the pause")
 
 
@@ -125,7 +128,7 @@ def idle_cases() -> Iterator[Case]:
         for client in FRAMEWORKS:
             yield case_at(route, f"a job of {client} that connects after a pause gets its result", later_job, client)
         for client in CONNECTED:
-            outcome = "keeps its process" if has_session(client, route) else "has no stream, and goes on in a new process"
+            outcome = "keeps its process" if has_session(client, route) else "has no stream, and is told of its new process"
             yield case_at(route, f"in a pause, {client} {outcome}", connected_pause, client)
 
 

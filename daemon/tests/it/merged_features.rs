@@ -290,7 +290,11 @@ fn a_shared_session_that_its_server_has_lost_heals_when_a_client_begins() {
             }
         });
         let (gate, token) = gate(&json!({ "s": server.entry() }), "");
-        for (endpoint, first, tool) in [("s", "server/discover", "t"), ("", "tools/list", "s_t")] {
+        for (endpoint, first, tool) in [
+            ("s", "server/discover", "t"),
+            ("", "tools/list", "s_t"),
+            ("", "server/discover", "s_t"),
+        ] {
             let client = gate.client(endpoint, &token);
             assert_eq!(
                 text(&client.call(tool, json!({})).message()),
@@ -302,6 +306,10 @@ fn a_shared_session_that_its_server_has_lost_heals_when_a_client_begins() {
                 client.modern(first, json!({})).message()["result"].is_object(),
                 "{way}"
             );
+            if first == "tools/list" {
+                let notice = text(&client.call(tool, json!({})).message());
+                assert!(notice.starts_with(support::nodes::RESTARTED), "{notice}");
+            }
             assert_eq!(
                 text(&client.call(tool, json!({})).message()),
                 "served",

@@ -102,6 +102,28 @@ fn who(client: &Client) -> u32 {
 }
 
 #[test]
+fn a_client_without_a_session_is_told_of_a_lost_process_after_a_pause_unless_it_is_new() {
+    let _simulation = Simulation::beside_processes();
+    for (endpoint, tool) in [("s", "who"), ("", "s_who")] {
+        let world = World::start();
+        let gate = &world.gate;
+        gate.rewrite(&format!(
+            "{}bounds: {{ session_idle: 15s }}\n",
+            world.config
+        ));
+        let client = gate.client(endpoint, &world.token);
+        for (first, is_told) in [("tools/list", true), ("server/discover", false)] {
+            process(&client, tool, json!({}));
+            pause(Duration::from_secs(18));
+            eventually("the idle process ends", || gate.commands().is_empty());
+            assert_eq!(client.modern(first, json!({})).status, 200);
+            let answer = text(&client.call(tool, json!({})).message());
+            assert_eq!(answer.starts_with(nodes::RESTARTED), is_told, "{answer}");
+        }
+    }
+}
+
+#[test]
 fn a_silent_shared_process_is_replaced_and_ends_after_the_deadlines_of_its_calls() {
     let _simulation = Simulation::beside_processes();
     let world = World::start();
@@ -215,7 +237,7 @@ fn a_revocation_ends_an_old_process_that_still_has_calls() {
     world.revoke();
     reload(&world.gate);
     pause(Duration::from_secs(5));
-    within(Duration::from_secs(5), "it ends", || !runs(old));
+    eventually("it ends", || !runs(old));
 }
 
 #[test]

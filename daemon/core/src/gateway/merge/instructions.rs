@@ -8,18 +8,20 @@ use super::members::{ClientInfo, Members};
 use crate::{
     base::{
         clock,
-        view::{Binding, PinMode, Server},
+        tasks::spawn_local,
+        view::{Binding, PinMode, Server, State},
     },
     gateway::request::{account, state::SharedState},
     servers::catalog::{Instructions, LIST_WAIT, ListForm, ListId, ListKind},
 };
 use futures_util::future::join_all;
 use proto::{
-    mcp::{Capabilities, DefinitionKind},
+    mcp::{Capabilities, DefinitionKind, Era},
     replies::AcceptedDefinitions,
     scan::{Envelope, Object},
 };
 use serde_json::json;
+use tokio::time::timeout;
 
 const DISCOVER: &str = "server/discover";
 /// Most bytes of one server's instructions.
@@ -56,18 +58,15 @@ async fn of_server(members: &Members<'_>, binding: &Binding) -> Option<String> {
     if *scope == *server.name
         && let Some(learned) = shared.sessions.profile(server).learned()
     {
+        if members.client.is_modern && learned.era == Era::Legacy {
+            announce_client(members, binding).await;
+        }
         return pinned(shared, server, learned.description.instructions.as_deref())
             .await
             .map(cut);
     }
     let key = ListId::new(&server.name, &scope, ListForm::Instructions);
-    // No process is started that the client's first list would not start. With `search`, that list starts none.
-    let is_listed = Members::may(binding, ListKind::Tools.method())
-        && !(members.client.is_modern && members.lacks_session(binding) == Some(true))
-        && !(members.searches() && server.http().is_none());
-    let hangs_from = shared.listings.hangs_from(server, DISCOVER);
-    let hangs = hangs_from.is_some_and(|from| from <= clock::tokio_instant());
-    if !is_listed || hangs || !Members::may(binding, DISCOVER) {
+    if !may_ask(members, binding) {
         return shared.catalog.last::<Instructions>(&key)?.0.clone();
     }
     let asked = binding.clone();
@@ -83,6 +82,31 @@ async fn of_server(members: &Members<'_>, binding: &Binding) -> Option<String> {
     let wait = LIST_WAIT.min(members.context.view.bounds.list_wait);
     let fetched = shared.listings.fetch(&key, (server, DISCOVER), wait, fetch);
     fetched.await.listing?.0.clone()
+}
+
+/// No process is started that the client's first list would not start. With `search`, that list
+/// starts none.
+fn may_ask(members: &Members<'_>, binding: &Binding) -> bool {
+    let server = &binding.server;
+    let is_listed = Members::may(binding, ListKind::Tools.method())
+        && !(members.client.is_modern && members.lacks_session(binding) == Some(true))
+        && !(members.searches() && server.http().is_none());
+    let hangs_from = members.worker.shared.listings.hangs_from(server, DISCOVER);
+    let hangs = hangs_from.is_some_and(|from| from <= clock::tokio_instant());
+    is_listed && !hangs && Members::may(binding, DISCOVER)
+}
+
+/// Passes `server/discover` on to the connection that Modern clients share, on whichever node, so
+/// that a new client is not told of an earlier one's loss.
+async fn announce_client(members: &Members<'_>, binding: &Binding) {
+    if binding.server.state != State::Grant || !may_ask(members, binding) {
+        return;
+    }
+    let asked = binding.clone();
+    let discovery = members.in_background(async move |members| {
+        members.response(&asked, false, DISCOVER, &json!({})).await
+    });
+    let _ = timeout(LIST_WAIT, spawn_local(discovery)).await;
 }
 
 /// Instructions that have not passed the reader of replies, if the server's pins let them pass.

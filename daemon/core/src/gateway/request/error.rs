@@ -25,7 +25,7 @@ const INTERNAL_ERROR: i64 = -32603;
 const HEADER_MISMATCH: i64 = -32020;
 
 /// One way in which a request is rejected or fails.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Rejection {
     status: StatusCode,
     /// JSON-RPC code.
@@ -175,7 +175,7 @@ mod rows {
     pub const NO_STREAM: Rejection = allowing(refuse(S::METHOD_NOT_ALLOWED, RPC_GATEWAY, "method", "2026-07-28 has neither GET nor DELETE: POST subscriptions/listen instead"), "POST");
     pub const VERSION: Rejection = refuse(S::BAD_REQUEST, INVALID_REQUEST, "version", "MCP-Protocol-Version is not a version that has sessions");
     // A 4xx without a 2026-07-28 error body makes a client that speaks both eras send `initialize`.
-    pub const SESSIONS_ONLY: Rejection = refuse(S::BAD_REQUEST, RPC_GATEWAY, "legacy_only", "This server is used only in sessions (2025-11-25 and older): send initialize, then its Mcp-Session-Id");
+    pub const SESSIONS_ONLY: Rejection = refuse(S::BAD_REQUEST, RPC_GATEWAY, "legacy_only", "This server is used only in sessions (2025-11-25 and older): send initialize, then its Mcp-Session-Id. For a client that cannot, its operator must set `state: grant`");
     pub const SESSION_UNKNOWN: Rejection = refuse(S::NOT_FOUND, RPC_GATEWAY, "session_unknown", "Session not found: it has ended or is another grant's; initialize again");
     pub const NO_SESSION: Rejection = allowing(refuse(S::METHOD_NOT_ALLOWED, RPC_GATEWAY, "session_missing", "GET and DELETE need an Mcp-Session-Id. For HTTP+SSE, add /sse to this path"), "POST");
     pub const NOTHING_TO_END: Rejection = allowing(refuse(S::METHOD_NOT_ALLOWED, RPC_GATEWAY, "nothing_to_end", "This session holds nothing that could be ended"), "POST, GET");
@@ -437,7 +437,10 @@ impl LocalReply {
         match error.kind {
             ErrorKind::Connect | ErrorKind::Forbidden => CONNECT.reply(id),
             ErrorKind::Timeout => TIMEOUT.reply(id),
-            ErrorKind::Protocol | ErrorKind::OtherTransport => PROTOCOL.reply(id),
+            ErrorKind::Protocol
+            | ErrorKind::OtherTransport
+            | ErrorKind::StreamRejected
+            | ErrorKind::Misdirected => PROTOCOL.reply(id),
             ErrorKind::Redirect => REDIRECT.reply(id),
             ErrorKind::Descriptors => DESCRIPTORS.retry_in(id, 1),
             ErrorKind::Overloaded => PROCESSES.retry_in(id, 1),

@@ -507,7 +507,8 @@ async fn find(
                 None | Some("subscriptions/listen") => {
                     sessions.note_stream(owner, &access, &mut server_route)
                 }
-                Some("server/discover" | "tools/list") => {
+                // A list shows no new client: agents list between calls, and so does the gateway.
+                Some("server/discover") if access.is_for_modern_client => {
                     sessions
                         .begin_anew(&server_route, access.bounds.session_life)
                         .await;
