@@ -111,6 +111,8 @@ servers:
         #description: Finds tickets by the words in their title.
         # Values for `readOnlyHint`, `destructiveHint`, `idempotentHint` and `openWorldHint`. Default: its own.
         #annotations: { readOnlyHint: true }
+        # Whether its schemas keep their descriptions, titles, examples, defaults and unknown keywords. Default: `true`.
+        #schema_descriptions: false
   images:
     # Program to start, found in PATH when it holds no `/`. Default: none; a server has this or `url`.
     command: uvx
@@ -331,7 +333,7 @@ bounds:
   keys_body: 262144
   # Most elements in a batch. Beyond: 400. Default: `64`; from `1` to `1024`.
   batch: 64
-  # Most open connections of clients. Beyond: the oldest that has shown no grant is closed, or else the new one.
+  # Most open connections of clients. Beyond: one that has shown no grant or is idle is closed, or else the new one.
   # Default: `4096`; from `1` to `1048576`.
   connections: 4096
   # Most open connections of one source address. Beyond: accepted and closed at once. Default: `2048`; from `1` to

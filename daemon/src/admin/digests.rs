@@ -131,10 +131,13 @@ fn server(server: &Server) -> Value {
     };
     let overrides = server.rules.overrides.iter().flat_map(|all| &all.0);
     let overrides = overrides.map(|(tool, own)| {
-        (
-            tool,
-            json!([own.name, own.title, own.description, own.annotations]),
-        )
+        let texts = json!([own.name, own.title, own.description, own.annotations]);
+        // Without this key, the digest is the one that older nodes compute.
+        if own.hides_schema_descriptions {
+            (tool, json!([texts, true]))
+        } else {
+            (tool, texts)
+        }
     });
     json!([
         way,

@@ -112,7 +112,7 @@ documents:
         list_ttl: 1m
         prefix: own
         extra_methods: [own/ping]
-        tools: { send: { name: post, title: Post, description: Posts, annotations: { readOnlyHint: true } } }
+        tools: { send: { name: post, title: Post, description: Posts, schema_descriptions: false, annotations: { readOnlyHint: true } } }
     endpoints: { some: { servers: [s] } }
   - listeners:
       - address: 127.0.0.1:7420

@@ -1,7 +1,7 @@
 //! An operator's changes to the definitions of a server's tools. Agents see the changed ones; policies, limits and the audit
 //! trail keep each tool's own name.
 
-use crate::scan::Object;
+use crate::scan::{Object, Value, value::Type};
 use std::collections::BTreeMap;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
@@ -11,6 +11,8 @@ pub struct ToolOverride {
     pub description: Option<String>,
     /// Members of `annotations`, each with its value as JSON text.
     pub annotations: Vec<(String, String)>,
+    /// Its schemas keep only what says which values are valid.
+    pub hides_schema_descriptions: bool,
 }
 
 /// By the tools' own names. No two of them are shown under one name.
@@ -57,6 +59,14 @@ impl ToolOverrides {
             ] {
                 text.iter().for_each(|text| definition.set_text(key, text));
             }
+            for key in ["inputSchema", "outputSchema"] {
+                if let Some(schema) = definition
+                    .get(key)
+                    .filter(|_| tool.hides_schema_descriptions)
+                {
+                    definition.set(key, without_prose(Value::new(schema)));
+                }
+            }
             definition.edit("annotations", |annotations| {
                 // Clients of older versions show this title.
                 if let Some(title) = tool
@@ -74,9 +84,60 @@ impl ToolOverrides {
     }
 }
 
+/// The keywords that hold schemas by name, those that hold one or a list, and those with values.
+const NAMED_SCHEMAS: &str =
+    "properties patternProperties dependentSchemas dependencies $defs definitions";
+const SCHEMAS: &str = "allOf anyOf oneOf not if then else items prefixItems additionalItems \
+    unevaluatedItems contains additionalProperties unevaluatedProperties propertyNames";
+const VALUES: &str = "$schema $id $ref $anchor $dynamicRef $dynamicAnchor type nullable enum const \
+    required dependentRequired format pattern minLength maxLength minimum maximum exclusiveMinimum \
+    exclusiveMaximum multipleOf minItems maxItems uniqueItems minContains maxContains \
+    minProperties maxProperties x-mcp-header";
+
+/// Keeps only the keywords above, because a model reads text under any other too. The scanner has
+/// bounded the depth.
+fn without_prose(schema: Value<'_>) -> Vec<u8> {
+    if schema.kind() == Type::Array {
+        let all = Vec::from_iter(schema.elements().map(without_prose));
+        return [b"[", &all.join(&b',')[..], b"]"].concat();
+    }
+    with_members(schema, |key, value| {
+        let is_among = |keywords: &str| keywords.split(' ').any(|keyword| keyword == key);
+        if is_among(NAMED_SCHEMAS) {
+            Some(with_members(value, |_, named| Some(without_prose(named))))
+        } else if is_among(SCHEMAS) {
+            Some(without_prose(value))
+        } else {
+            is_among(VALUES).then(|| value.raw().to_vec())
+        }
+    })
+}
+
+/// Replaces or removes each member.
+fn with_members(object: Value<'_>, change: fn(&str, Value<'_>) -> Option<Vec<u8>>) -> Vec<u8> {
+    if object.kind() != Type::Object {
+        return object.raw().to_vec();
+    }
+    let members = object.members().filter_map(|(key, value)| {
+        Some([serde_json::to_vec(&key).ok()?, change(&key, value)?].join(&b':'))
+    });
+    [b"{", &Vec::from_iter(members).join(&b',')[..], b"}"].concat()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_schema_loses_its_prose_but_no_argument_or_value_that_is_named_like_it() {
+        let schema = br#"{"title":"x","properties":{"title":{"x-note":"x","const":{"title":1}}},
+            "$defs":{"a":{"anyOf":[true,{"items":{"description":"x","default":"x"}}]}}}"#;
+        let expected = concat!(
+            r#"{"properties":{"title":{"const":{"title":1}}},"#,
+            r#""$defs":{"a":{"anyOf":[true,{"items":{}}]}}}"#
+        );
+        assert_eq!(without_prose(Value::new(schema)), expected.as_bytes());
+    }
 
     #[test]
     fn a_renamed_tool_is_called_only_by_its_new_name() {

@@ -22,6 +22,10 @@ pub struct ToolOverride {
     /// Hints that take the place of its own: `readOnlyHint`, `destructiveHint`, `idempotentHint` and `openWorldHint`. Default: none.
     #[serde(skip_serializing_if = "Entries::is_empty")]
     pub annotations: Entries<bool>,
+    /// Whether its schemas keep their descriptions, titles, examples, defaults and unknown
+    /// keywords. Default: `true`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub schema_descriptions: Option<bool>,
 }
 
 /// A decision server that speaks the evaluation API of AuthZEN 1.0.

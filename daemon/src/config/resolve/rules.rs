@@ -155,6 +155,7 @@ impl Resolver<'_> {
             name: text(&raw.name),
             title: text(&raw.title),
             description: text(&raw.description),
+            hides_schema_descriptions: raw.schema_descriptions == Some(false),
             annotations: raw
                 .annotations
                 .iter()

@@ -64,6 +64,29 @@ fn an_override_renames_a_tool_for_clients_alone() {
 }
 
 #[test]
+fn an_override_removes_the_descriptions_in_schemas_only_when_it_says_so() {
+    let server = played(true, |asked| {
+        let city = json!({ "type": "string", "description": "Theirs." });
+        let schema = json!({ "type": "object", "properties": { "city": city } });
+        let tool = |name| json!({ "name": name, "inputSchema": schema, "outputSchema": schema });
+        asked.result(json!({ "tools": [tool("bare"), tool("short")] }));
+    });
+    let grant = new_token();
+    let mut entry = server.entry();
+    entry["tools"] =
+        json!({ "bare": { "schema_descriptions": false }, "short": { "description": "Ours." } });
+    let gate = Gate::start(&config(&entry, json!({}), &[&grant]));
+    for path in ["s", ""] {
+        let listed = list(&gate.client(path, &grant));
+        for schema in ["inputSchema", "outputSchema"] {
+            let city = |at: usize| &listed["result"]["tools"][at][schema]["properties"]["city"];
+            assert_eq!(*city(0), json!({ "type": "string" }), "{listed}");
+            assert_eq!(city(1)["description"], "Theirs.");
+        }
+    }
+}
+
+#[test]
 fn a_rule_or_a_stop_under_the_shown_name_is_not_taken_for_a_guard() {
     let (server, grant) = (Changing::start(true), new_token());
     let mut entry = server.server.entry();
