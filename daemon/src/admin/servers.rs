@@ -110,20 +110,26 @@ pub(super) async fn health(
     Ok(list)
 }
 
-/// A server without calls would otherwise count as failing for ever. No command is started for this.
+/// A server without calls would otherwise count as failing for ever, and a command that cannot
+/// start as unused.
 async fn recheck(state: &AdminState, view: &View, servers: &[&Arc<Server>]) {
     let before_ms = (clock::now().unix_ms).saturating_sub(RECHECK_AFTER.as_millis() as u64);
     let mut checks = Vec::new();
-    for (server, target) in servers.iter().filter_map(|own| Some((*own, own.http()?))) {
+    for &server in servers {
         let (success_ms, error) = state.metrics.health(&server.name).unwrap_or_default();
-        let is_failing = error
-            .is_some_and(|error| Some(error.unix_ms) >= success_ms && error.unix_ms <= before_ms);
-        let table = target.observed.addresses.table();
-        if !is_failing
-            && !table
-                .in_use()
-                .any(|own| own.is_listed && own.is_due_for_test(clock::boot_ms()))
-        {
+        let is_failing = error.map_or(server.cannot_start(), |error| {
+            Some(error.unix_ms) >= success_ms && error.unix_ms <= before_ms
+        });
+        let is_due = match server.http() {
+            Some(target) => {
+                is_failing
+                    || (target.observed.addresses.table().in_use())
+                        .any(|own| own.is_listed && own.is_due_for_test(clock::boot_ms()))
+            }
+            // A second process would say nothing about the one that clients use.
+            None => is_failing && state.sessions.running_process(&server.name).is_none(),
+        };
+        if !is_due {
             continue;
         }
         let server = server.clone();
@@ -349,6 +355,10 @@ pub(super) async fn tools(
             ("name", &own.name),
             ("title", &own.title),
             ("description", &own.description),
+            (
+                "schema_descriptions",
+                &own.hides_schema_descriptions.then(|| "false".into()),
+            ),
         ];
         let texts = texts
             .into_iter()

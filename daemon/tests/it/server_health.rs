@@ -107,6 +107,25 @@ fn a_dead_server_is_shown_as_failing_and_as_healthy_once_it_is_back() {
 }
 
 #[test]
+fn a_command_that_has_recovered_is_shown_as_such_without_a_call() {
+    let _simulation = Simulation::beside_processes();
+    let directory = tempfile::tempdir().unwrap();
+    let repaired = directory.path().join("repaired");
+    let script = r#"test -e "$0" && exec "$1" upstream --stdio"#;
+    let args = json!(["-c", script, repaired, command()["command"]]);
+    let servers = json!({ "s": { "command": "sh", "args": args, "same_user": true } });
+    let token = new_token();
+    let gate = Gate::start(&config(&servers, &json!({}), &[&token]));
+    assert_eq!(gate.client("s", &token).call("echo", json!({})).status, 502);
+    eventually("it is failing", || health(&gate, "s").state == Failing);
+    std::fs::write(&repaired, "").unwrap();
+    pause(std::time::Duration::from_secs(10));
+    eventually("it is back", || {
+        matches!(health(&gate, "s").state, Degraded | Healthy)
+    });
+}
+
+#[test]
 fn what_one_node_has_seen_of_a_server_is_known_at_the_others() {
     let (port, token) = (free_port(), new_token());
     let nodes = four(&one_server(&format!("http://127.0.0.1:{port}/mcp"), &token));

@@ -90,6 +90,25 @@ fn a_command_that_cannot_start_without_same_user_shows_in_status_and_fails_a_liv
 }
 
 #[test]
+fn a_command_that_cannot_start_is_failing_and_fails_only_the_probe_for_commands() {
+    for (same_user, state, status) in [(false, "failing", 503), (true, "unused", 200)] {
+        let server = json!({ "command": "true", "same_user": same_user });
+        let gate = Gate::start_by(unprivileged(), &format!("servers: {{ s: {server} }}\n"));
+        let probe = |path: &str| {
+            let head = format!("GET {path} HTTP/1.1\r\nHost: {}\r\n\r\n", gate.address);
+            send(gate.address, head).status
+        };
+        eventually("the node is ready", || probe("/readyz") == 200);
+        eventually(state, || {
+            let shown = ask(&gate, &["status", "--json"]).stdout;
+            let shown: Value = serde_json::from_slice(&shown).unwrap();
+            shown["health"]["servers"][0]["state"] == state
+        });
+        assert_eq!(probe("/readyz/commands"), status);
+    }
+}
+
+#[test]
 fn check_warns_of_a_relative_file_that_the_private_directory_lacks() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("tollgate.yaml");

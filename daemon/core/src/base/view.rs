@@ -39,7 +39,7 @@ pub use zone::Zone;
 
 use crate::base::broadcast::Broadcast;
 use crate::{
-    base::{bounds::Bounds, clock},
+    base::{bounds::Bounds, clock, sys::privileges},
     lock,
 };
 use arc_swap::ArcSwapOption;
@@ -352,6 +352,14 @@ pub enum RunAs {
     User { uid: u32, gid: u32 },
     /// The gateway's, with everything that the gateway can read.
     Gateway,
+}
+
+impl Server {
+    /// Whether it is a command that needs another user, and this node may not change users.
+    pub fn cannot_start(&self) -> bool {
+        matches!(&self.transport, Transport::Stdio(target) if target.run_as != RunAs::Gateway)
+            && !privileges::may_change_users()
+    }
 }
 
 /// Resource limits; `None` = inherited.

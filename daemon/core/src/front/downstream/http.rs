@@ -1,6 +1,6 @@
 //! What each path serves, in any version of HTTP.
 
-use super::{browser::Page, forwarded_for, pages};
+use super::{browser::Page, evictable::BusyFlag, forwarded_for, pages};
 use crate::{
     base::{clock, drain::Phase, heap::rarely, settings::Serve},
     gateway::{
@@ -27,6 +27,7 @@ pub struct ClientConnection {
     caller: CallerCache,
     /// Set if its peer is one of them.
     pub trusted_proxies: Option<Arc<[IpNet]>>,
+    pub busy: BusyFlag,
 }
 
 impl ClientConnection {
@@ -42,6 +43,7 @@ impl ClientConnection {
             serve,
             caller,
             trusted_proxies: None,
+            busy: BusyFlag::default(),
         }
     }
 }
@@ -57,6 +59,7 @@ pub async fn route(
         serve,
         caller,
         trusted_proxies,
+        busy,
     } = connection;
     let forwarded;
     let info = match trusted_proxies {
@@ -79,8 +82,10 @@ pub async fn route(
         "/healthz" if serve.health => plain(StatusCode::OK, "ok\n"),
         "/readyz" if serve.health => ready(shared),
         "/readyz/ledger" if serve.health => ready_with_ledger(shared),
+        "/readyz/commands" if serve.health => ready_with_commands(shared),
         "/metrics" if serve.metrics => metrics(shared, *info, request),
         _ if serve.mcp && gateway::endpoint(path).is_some() => {
+            busy.set(true);
             gateway::handle(worker, *info, caller, request, body).await
         }
         _ if serve.mcp && pages::has(path) => {
@@ -152,6 +157,20 @@ fn ready_with_ledger(shared: &SharedState) -> Response<ResponseBody> {
         return plain(
             StatusCode::SERVICE_UNAVAILABLE,
             "the ledger cannot be reached\n",
+        );
+    }
+    ready
+}
+
+/// This is no part of `/readyz`, or one stored server could take all nodes out of their balancer.
+#[cold]
+fn ready_with_commands(shared: &SharedState) -> Response<ResponseBody> {
+    let ready = ready(shared);
+    let view = shared.views.load();
+    if view.is_some_and(|view| view.servers.values().any(|server| server.cannot_start())) {
+        return plain(
+            StatusCode::SERVICE_UNAVAILABLE,
+            "a command cannot start: see `tollgate status`\n",
         );
     }
     ready
