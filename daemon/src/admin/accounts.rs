@@ -131,7 +131,7 @@ impl Api {
         if state.views.would_raise_role(person, &claims) {
             entry.insert_str(0, AS_VIEWER);
         }
-        let names = claims.names();
+        let names = claims.summary();
         let account = Account {
             entry,
             subject: subject.to_owned(),

@@ -24,6 +24,25 @@ const OF_OTHER_TOKENS: [(&str, &str); 3] = [
 
 /// Most bytes of [`Claims::names`] as JSON, so that they fit into a cookie and into an approval.
 const NAMES_BYTES_MAX: usize = 720;
+/// The key under which a [`Claims::summary`] lists the claims for which it had no room.
+const OMITTED: &str = "?";
+/// Claims that describe one token and not its person. No summary has them.
+const OF_ONE_TOKEN: [&str; 14] = [
+    "aio",
+    "at_hash",
+    "auth_time",
+    "c_hash",
+    "exp",
+    "iat",
+    "jti",
+    "nbf",
+    "nonce",
+    "rh",
+    "s_hash",
+    "session_state",
+    "sid",
+    "uti",
+];
 
 /// The claims of a token.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -57,6 +76,48 @@ impl Claims {
         let kept = kept.filter_map(|name| Some((name.to_owned(), self.0.get(name)?.clone())));
         let names = Self(kept.collect());
         (names.to_json().len() <= NAMES_BYTES_MAX).then_some(names)
+    }
+
+    /// The [names](Self::names) in a token, and as many of its other claims as fit beside them.
+    pub fn summary(&self) -> Option<Self> {
+        self.summary_within(NAMES_BYTES_MAX)
+    }
+
+    /// A [summary](Self::summary) that has at most so many bytes as JSON, unless its names have more.
+    pub fn summary_within(&self, bytes_max: usize) -> Option<Self> {
+        let mut summary = self.names()?;
+        let mut others = Vec::from_iter(self.0.iter().filter(|(name, _)| {
+            !summary.0.contains_key(*name) && !OF_ONE_TOKEN.contains(&name.as_str())
+        }));
+        // Groups and roles are lists or objects, and the likeliest to be revoked.
+        others.sort_by_key(|(_, value)| !value.is_array() && !value.is_object());
+        let listed = Value::from_iter(others.iter().map(|(name, _)| name.as_str()));
+        let least = summary.to_json().len() + format!(",\"{OMITTED}\":{listed}").len();
+        let Some(mut room) = bytes_max.checked_sub(least) else {
+            return Some(summary);
+        };
+        let mut omitted = Vec::new();
+        for (name, value) in others {
+            match room.checked_sub(value.to_string().len() + ":,".len()) {
+                Some(left) => {
+                    room = left;
+                    summary.0.insert(name.clone(), value.clone());
+                }
+                None => omitted.push(name.as_str()),
+            }
+        }
+        summary.0.insert(OMITTED.into(), omitted.into());
+        Some(summary)
+    }
+
+    /// Whether the token may have had this claim, although these names or this summary lack it.
+    pub(super) fn may_omit(&self, claim: &str) -> bool {
+        if !self.0.contains_key(OMITTED) {
+            return claim != "iss" && !PERSONAL.contains(&claim);
+        }
+        let omitted = self.values(OMITTED).iter().filter_map(Value::as_str);
+        let mut rests = (omitted.chain(OF_ONE_TOKEN)).filter_map(|name| claim.strip_prefix(name));
+        rests.any(|rest| rest.is_empty() || rest.starts_with('.'))
     }
 
     /// A claim by its whole name, or else by its dots: `realm_access.roles`.

@@ -124,11 +124,12 @@ impl Who {
         self.covers(claims, |_| false)
     }
 
-    /// Whether a revocation may cover somebody of whom only [`Claims::names`] are known. A line
-    /// about any other claim, such as a group, is assumed to match.
+    /// Whether a revocation may cover somebody of whom only [`Claims::names`] or a
+    /// [`Claims::summary`] are known. A line about a claim that they omit is assumed to match.
     pub fn may_revoke(&self, names: &Claims) -> bool {
         self.covers(names, |claim| {
-            claim != "iss" && !readings::PERSONAL.contains(&claim)
+            is_scope(claim) && (names.may_omit("scope") || names.may_omit("scp"))
+                || readings::revoked_claims(claim).any(|name| names.may_omit(name))
         })
     }
 
@@ -318,6 +319,29 @@ mod tests {
             .unwrap()
             .extend(more.as_object().unwrap().clone());
         Claims::read(claims.to_string().as_bytes()).unwrap()
+    }
+
+    #[test]
+    fn a_summary_spares_only_whom_the_whole_token_spares() {
+        for count in 0..150 {
+            let roles = Vec::from_iter((0..count).map(|n| format!("r{n}")));
+            let token = ann(&json!({ "realm": { "roles": roles }, "scp": "mcp", "sid": "s" }));
+            let summary = token.summary().unwrap();
+            assert!(summary.to_json().len() <= 720);
+            for (pair, is_covered) in [
+                ("group=STAFF", true),
+                ("realm.roles=r0", count > 0),
+                ("scope=mcp", true),
+                ("sid=s", true),
+                ("groups=guests", false),
+                ("realm.roles=other", summary.get("realm").is_none()),
+                ("team=a", false),
+            ] {
+                let who = Who::from_pairs(&[pair.to_owned()]).unwrap();
+                assert_eq!(who.may_revoke(&summary), is_covered, "{count} {pair}");
+                assert!(who.may_revoke(&token.names().unwrap()));
+            }
+        }
     }
 
     #[test]

@@ -277,6 +277,21 @@ fn revoking_one_person_leaves_the_sessions_and_approvals_of_the_others() {
 }
 
 #[test]
+fn revoking_a_group_ends_only_the_sessions_and_approvals_of_its_members() {
+    let _simulation = Simulation::beside_processes();
+    let team = Team::start(&json!({}));
+    let lea = team.sign_in("lea");
+    approve(&lea, &team.held("dora"));
+    approve(&lea, &team.held("eve"));
+    team.revoke("groups=guests");
+    assert_eq!(lea.get("grants", &[]).status, 200);
+    assert!(team.call("dora"));
+    team.readmit(&team.revoke("groups=leads"));
+    assert_eq!(lea.get("grants", &[]).status, 403);
+    assert!(!team.call("eve"));
+}
+
+#[test]
 fn after_a_restart_a_revocation_closes_only_the_approvals_of_its_person() {
     let _simulation = Simulation::beside_processes();
     let team = Team::start(&json!({}));
