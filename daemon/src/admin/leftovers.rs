@@ -10,11 +10,14 @@ use crate::{
     credentials::{Credentials, Problem, grant_holder, person_holder},
     identity::{Identities, person_key},
     limiter::Filter,
-    view::{HttpTarget, View},
+    tasks::spawn_local,
+    view::{DefinedIn, HttpTarget, View},
 };
 use ::cluster::handle::Error;
 use proto::{
+    command::Role,
     control::Kind,
+    grant::TokenHash,
     identity::Claims,
     limit::{
         Scope,
@@ -28,6 +31,8 @@ use std::{
 };
 
 const NODES_WAIT: std::time::Duration = std::time::Duration::from_secs(2);
+/// The pause before a sweep is repeated that could not finish.
+const SWEEP_PAUSE: std::time::Duration = std::time::Duration::from_secs(30);
 const PAGE_MAX: u32 = 500;
 
 /// The grants that may have credentials.
@@ -133,7 +138,8 @@ pub(super) async fn clear<'a>(
     Ok(())
 }
 
-/// The ledger knows a counter only by a hash. So one for the value of an argument is found only if this node has served it.
+/// Resets the counters that this node can name, since they are shown under the id. While an earlier
+/// release keeps the new grant from getting a generation of its own, it is also charged to them.
 async fn reset_counters(state: &AdminState, view: &View, id: &str) -> Result<(), Error> {
     let scopes: BTreeMap<_, _> = GrantLimit::all(view)
         .map(|used| (used.limit.identity, used.limit.scope))
@@ -188,7 +194,7 @@ pub(super) async fn of_server(
     name: &str,
 ) -> Option<String> {
     let ended = match before?.servers.get(name) {
-        Some(server) if server.origin == crate::view::DefinedIn::File => return None,
+        Some(server) if server.origin == DefinedIn::File => return None,
         Some(server) => {
             let target = server
                 .http()
@@ -248,8 +254,8 @@ async fn of_revoked_people(
                 if holder
                     .strip_prefix(&prefix)
                     .is_some_and(|key| is_revoked(key, claims))
+                    && credentials.disconnect(target, &holder).await?
                 {
-                    credentials.disconnect(target, &holder).await?;
                     tracing::info!(person = holder, server = %target.server, "the credential of a revoked person was deleted");
                 }
             }
@@ -259,47 +265,123 @@ async fn of_revoked_people(
     Ok(())
 }
 
-/// Deletes those of the grants that were taken out of the files while the gateway did not run. In a cluster another node may
-/// have such a grant.
-async fn sweep(state: &AdminState) -> Result<(), Problem> {
-    let AdminState {
-        credentials,
-        views,
-        cluster,
-        ..
-    } = state;
-    let Some(view) = views.load() else {
-        return Ok(());
-    };
-    for target in personal(&view) {
-        let mut after = Some(grant_holder(""));
-        while let Some(holder) = after.filter(|holder| holder.starts_with(&grant_holder(""))) {
-            let (rows, next) = credentials.connections(target, &holder, PAGE_MAX).await?;
-            // The read above is linearizable, so the members and the stored grants are known by now.
-            if cluster.members().await.len() != 1 {
-                return Ok(());
-            }
-            let (control, newest) = (
-                cluster.control().borrow().clone(),
-                views.load().unwrap_or_else(|| view.clone()),
-            );
-            let present = ids(&newest);
-            let is_gone = |id: &&str| {
-                !present.contains(id)
-                    && (control.get(Kind::Grant, id).is_none()
-                        || newest.grants.values().any(|grant| *grant.id == **id))
-            };
+/// The tokens of the valid grants in this node's files, by the grants' ids.
+fn file_tokens(view: &View) -> BTreeMap<&str, Vec<TokenHash>> {
+    let mut tokens = BTreeMap::<_, Vec<_>>::new();
+    for (token, grant) in &view.grants {
+        if grant.origin == DefinedIn::File && !grant.revoked {
+            tokens.entry(&*grant.id).or_default().push(*token);
+        }
+    }
+    for own in tokens.values_mut() {
+        own.sort_unstable_by_key(|token| token.0);
+    }
+    tokens
+}
+
+/// Compares the stored credentials with this node's grants, which may have changed while it did
+/// not run. Returns `false` if that must be repeated, because another node has not answered.
+async fn sweep(state: &AdminState, view: &View) -> Result<bool, Problem> {
+    let prefix = grant_holder("");
+    let mut is_settled = true;
+    for target in personal(view) {
+        let in_files = file_tokens(view);
+        let present = ids(view);
+        let mut after = Some(prefix.clone());
+        while let Some(holder) = after.filter(|holder| holder.starts_with(&prefix)) {
+            let (rows, next) = (state.credentials.connections(target, &holder, PAGE_MAX)).await?;
             for id in rows
                 .iter()
-                .filter_map(|row| row.holder.strip_prefix(&grant_holder("")))
-                .filter(is_gone)
+                .filter_map(|row| row.holder.strip_prefix(&prefix))
             {
-                delete(state, &view, id).await?;
+                if let Some(tokens) = in_files.get(id) {
+                    state.credentials.note_grant(target, id, tokens).await?;
+                } else if !present.contains(id) && has_ended(state, id).await {
+                    is_settled &= retire(state, view, target, id).await?;
+                }
             }
             after = next;
         }
     }
-    Ok(())
+    Ok(is_settled)
+}
+
+/// Whether this node revokes the grant or has lost it. One that it has never had may belong to a
+/// node that is no member at present.
+async fn has_ended(state: &AdminState, id: &str) -> bool {
+    let is_own = state.views.had_grant(id)
+        || state.cluster.members().await.len() == 1 && state.cluster.role() == Role::Voter;
+    let is_stored = state
+        .cluster
+        .control()
+        .borrow()
+        .get(Kind::Grant, id)
+        .is_some();
+    state.views.load().is_some_and(|view| {
+        let grant = view.grants.values().find(|grant| *grant.id == *id);
+        grant.map_or(is_own && !is_stored, |grant| grant.revoked)
+    })
+}
+
+/// Deletes the credentials of a grant that no node has. While a node is silent, this node's files
+/// may be the outdated ones: then they are only kept from later grants, and `false` is returned.
+async fn retire(
+    state: &AdminState,
+    view: &View,
+    target: &HttpTarget,
+    id: &str,
+) -> Result<bool, Problem> {
+    let (are_all_heard, lives) = tokio::join!(
+        super::fleet::are_heard(state, |_| true, NODES_WAIT),
+        lives_elsewhere(state, id)
+    );
+    if lives {
+        return Ok(true);
+    }
+    state.credentials.note_grant(target, id, &[]).await?;
+    // A lease client cannot ask the other nodes, and leaves the deletion to the voters.
+    if state.cluster.role() == Role::Client {
+        return Ok(true);
+    }
+    if are_all_heard && has_ended(state, id).await {
+        delete(state, view, id).await?;
+    }
+    Ok(are_all_heard)
+}
+
+/// Sweeps at the start, and whenever the tokens in the files have changed.
+async fn follow_files(state: Arc<AdminState>) {
+    let mut changes = state.views.subscribe();
+    let mut swept: Option<Arc<View>> = None;
+    loop {
+        let view = state.views.load();
+        let view =
+            view.filter(|view| personal(view).next().is_some() && !view.auth.vault_keys.is_empty());
+        if let Some(view) = &view
+            && swept
+                .take()
+                .is_none_or(|old| file_tokens(&old) != file_tokens(view))
+        {
+            let outcome = sweep(&state, view).await;
+            match &outcome {
+                Ok(true) => {}
+                Ok(false) => tracing::info!(
+                    "the credentials of deleted grants are kept until every node has answered"
+                ),
+                Err(why) => {
+                    tracing::warn!("the credentials of deleted grants were not looked for: {why}")
+                }
+            }
+            if outcome != Ok(true) {
+                let _ = tokio::time::timeout(SWEEP_PAUSE, changes.changed()).await;
+                continue;
+            }
+        }
+        swept = view;
+        if changes.changed().await.is_err() {
+            return;
+        }
+    }
 }
 
 /// Deletes the credentials of each grant that leaves this node's view, and of those whom it revokes.
@@ -318,9 +400,7 @@ pub async fn watch(state: Arc<AdminState>) {
         && changes.changed().await.is_ok()
     {}
     let mut before = views.load();
-    if let Err(why) = sweep(&state).await {
-        tracing::warn!("the credentials of deleted grants were not looked for: {why}");
-    }
+    spawn_local(follow_files(state.clone()));
     let of_people = async |view: &View| {
         if !view.revocations_text().is_empty()
             && let Err(why) = of_revoked_people(credentials, identities, view).await

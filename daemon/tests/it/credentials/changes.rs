@@ -167,12 +167,27 @@ fn a_revocation_by_address_ends_a_connection_after_a_restart() {
 }
 
 #[test]
+fn a_revocation_by_a_claim_of_the_sign_in_or_of_a_call_ends_a_connection_after_a_restart() {
+    for who in ["groups=sales", "roles=role199"] {
+        let hosted = Hosted::start(&[]);
+        let mut office = Office::start(&json!({ "s": hosted.entry("person", &json!({})) }));
+        office.connect_person("s");
+        office.run("grant revoke --who groups=guests").unwrap();
+        office.assert_works("s");
+        office.gate = office.gate.restart(rustix::process::Signal::INT);
+        support::operator::done(&office.gate, &["grant", "revoke", "--who", who]);
+        support::eventually(who, || hosted.state().refresh.is_empty());
+    }
+}
+
+#[test]
 fn the_revocation_of_a_group_during_a_sign_in_raises_no_alarm() {
     let hosted = Hosted::start(&[]);
     let office = Office::start(&json!({ "s": hosted.entry("person", &json!({})) }));
     let mut browser = Browser::of("");
     let link = office.persons_link(&mut browser, "s").unwrap();
-    office.run("grant revoke --who groups=sales").unwrap();
+    // Her cookie has no room for this claim, so the revocation may cover her.
+    office.run("grant revoke --who teams=other").unwrap();
     let page = browser.go(&link).text();
     assert!(page.contains("sign in again"), "{page}");
     office.connect_person("s");

@@ -69,7 +69,9 @@ impl Office {
         client_with(
             &self.gate,
             &format!("/mcp/{server}"),
-            &self.issuer.token(json!({})),
+            &self
+                .issuer
+                .token(json!({ "roles": Vec::from_iter((0..200).map(|n| format!("role{n}"))) })),
         )
     }
 
@@ -105,7 +107,7 @@ impl Office {
             ["nonce", "state", "redirect_uri"].map(|name| field(&asked, name).unwrap());
         let token = self
             .issuer
-            .token(json!({ "nonce": nonce, "email": "alice@example.com" }));
+            .token(json!({ "nonce": nonce, "email": "alice@example.com", "groups": ["sales"], "teams": ["t".repeat(800)] }));
         self.issuer
             .change(|state| state.answer = json!({ "id_token": token }));
         let mut page = browser.go(&format!("{back}?code=c&state={state}"));

@@ -13,6 +13,7 @@ mod direct;
 mod discovery;
 mod html;
 mod node;
+mod owner;
 pub mod page;
 mod record;
 mod registration;
@@ -62,9 +63,8 @@ const EXCHANGED_LIFE: Duration = Duration::from_secs(300);
 const ENTRY_IDLE: Duration = Duration::from_secs(600);
 const ENTRIES_MAX: usize = 100_000;
 
-/// Why a server cannot be listed without a caller, and what a command's user does about a server that wants a sign-in.
-pub const AS_EACH_PERSON: &str = "it is called as each person, so only their own calls reach it: list its tools through the \
-    gateway, with `tollgate tools` and the URL of its endpoint";
+pub use proto::admin::sentences::AS_EACH_PERSON;
+/// What a command's user does about a server that wants a sign-in.
 pub const USE_LOGIN: &str = "sign in for yourself with `tollgate login` and its URL";
 
 /// Why there is no credential. The texts have no secret, and speak of the server as "it".
@@ -75,12 +75,23 @@ pub enum Problem {
     NotConnected(String),
     #[error("{0}")]
     Failed(String),
+    #[error("{}", crate::base::view::NO_VAULT_KEY)]
+    NoVaultKey,
 }
 
 impl From<String> for Problem {
     fn from(why: String) -> Self {
         Self::Failed(proto::printable::line(&why).into_owned())
     }
+}
+
+/// Whose credentials an entry has, and for what.
+#[derive(Debug, PartialEq, Eq, Hash)]
+struct EntryKey {
+    server: String,
+    url: String,
+    holder: String,
+    token_scopes: String,
 }
 
 /// What one request carries.
@@ -129,6 +140,7 @@ struct State {
     /// The holder's latest token, for an exchange: a connection outlives the one that it was opened with.
     subject: Option<(String, Hidden)>,
     used: Option<Instant>,
+    claims_noted: Option<Instant>,
 }
 
 fn is_recent(at: Option<Instant>, span: Duration) -> bool {
@@ -137,7 +149,7 @@ fn is_recent(at: Option<Instant>, span: Duration) -> bool {
 
 pub struct Credentials {
     store: Store,
-    entries: DashMap<String, Arc<Entry>>,
+    entries: DashMap<EntryKey, Arc<Entry>>,
     swept: Mutex<Instant>,
     /// The URL of the gateway's first listener, for links where nothing names another.
     pub listener: OnceLock<String>,
@@ -180,13 +192,18 @@ impl Credentials {
         }
     }
 
-    fn key(target: &HttpTarget, holder: &str) -> String {
-        format!("{} {holder} {}", target.server, target.url)
+    fn key(target: &HttpTarget, holder: &str) -> EntryKey {
+        EntryKey {
+            server: target.server.to_string(),
+            url: target.url.to_string(),
+            holder: holder.to_owned(),
+            token_scopes: String::new(),
+        }
     }
 
     fn entry(&self, target: &HttpTarget) -> Arc<Entry> {
         let mut key = Self::key(target, holder(target).unwrap_or(SHARED));
-        key.extend(
+        key.token_scopes.extend(
             target
                 .account
                 .as_ref()
@@ -332,6 +349,9 @@ impl Credentials {
         refused: Option<&Hidden>,
     ) -> Result<Arc<Presented>, Problem> {
         let fetched = self.obtain(target, entry, refused).await.map(Arc::new);
+        if fetched.is_ok() {
+            self.note_claims(target, entry).await;
+        }
         let (mut state, now) = (lock(&entry.state), clock::instant());
         state.used = Some(now);
         match &fetched {
@@ -340,7 +360,7 @@ impl Credentials {
                 state.failure = presented.setback.clone().map(|problem| (problem, now));
             }
             Err(Problem::NotConnected(_)) => (state.current, state.failure) = (None, None),
-            Err(problem @ Problem::Failed(_)) => {
+            Err(problem) => {
                 state.failure = Some((problem.clone(), now));
                 // What the server has asked for may be what the authorization server refuses.
                 if self.store.is_of_node() {

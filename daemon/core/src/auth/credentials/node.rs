@@ -255,7 +255,7 @@ impl Credentials {
         .await
     }
 
-    /// Adds a person's [`Claims::names`] to their record, if there is one.
+    /// Adds a person's [`Claims::summary`] to their record, if there is one.
     pub(super) async fn note_names(
         self: &Arc<Self>,
         target: &HttpTarget,

@@ -99,7 +99,7 @@ fn forbidden(why: &str) -> Failure {
 fn failed(problem: Problem) -> Failure {
     match problem {
         Problem::NotConnected(why) => (StatusCode::BAD_REQUEST, why),
-        Problem::Failed(why) => {
+        why @ (Problem::Failed(_) | Problem::NoVaultKey) => {
             tracing::warn!(target: LOG, "a server was not connected: {why}");
             (
                 StatusCode::BAD_GATEWAY,
@@ -222,7 +222,7 @@ impl Pages<'_> {
             )));
         }
         self.target(server)?;
-        let names = claims.names();
+        let names = claims.summary();
         let mut visitor = Visitor {
             server: server.to_owned(),
             key: identity.key.to_string(),

@@ -24,9 +24,18 @@ const REPLACED_BYTES_MAX: usize = 8 << 10;
 pub(super) struct Record {
     /// What operators call its holder.
     pub name: String,
-    /// The [`Claims::names`] of a person, by which a revocation finds the record.
+    /// The [`Claims::summary`] of a person's sign-in, by which a revocation finds the record.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub names: Option<Claims>,
+    /// The same of an access token with which it was used lately.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub claims: Option<Claims>,
+    /// The hashes of its grant's latest tokens, the oldest first.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub grant_tokens: Vec<String>,
+    /// Its grant has left a node's files, so only a grant with one of `grant_tokens` may use it.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub has_grant_left: bool,
     pub connection: Option<Connection>,
     /// Personal keys, by the names of their headers.
     pub keys: BTreeMap<String, Hidden>,

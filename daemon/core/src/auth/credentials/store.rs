@@ -11,7 +11,7 @@ use crate::{
         clock, file,
         hash::{fingerprint, sha256},
         state_file::{make_private, wait_for_lock},
-        view::{ActiveView, Hidden, HttpTarget, NO_VAULT_KEY},
+        view::{ActiveView, Hidden, HttpTarget},
     },
     state::storage::{Operation, Storage, StorageError},
 };
@@ -96,7 +96,7 @@ impl Store {
         let view = self.views.as_ref().and_then(|views| views.load());
         let keys = view.map(|view| view.auth.vault_keys.clone());
         keys.filter(|keys| !keys.is_empty())
-            .ok_or_else(|| NO_VAULT_KEY.to_owned().into())
+            .ok_or(Problem::NoVaultKey)
     }
 }
 
@@ -189,7 +189,16 @@ impl<'a> Place<'a> {
         let opened = open_stored(&self.store.keys()?, self.target, self.holder, sealed);
         let read =
             opened.and_then(|(json, at)| Some((serde_json::from_slice(&json).ok()?, at == 0)));
-        Ok(read.unwrap_or_else(|| (Record::unreadable(), true)))
+        let (record, is_current) = read.unwrap_or_else(|| (Record::unreadable(), true));
+        if self.is_of_earlier_grant(&record) {
+            let withheld = Record {
+                name: record.name,
+                has_dropped_tokens: record.connection.is_some(),
+                ..Record::default()
+            };
+            return Ok((withheld, true));
+        }
+        Ok((record, is_current))
     }
 
     /// Seals the record with the first key. Unlike [`Self::read`], it fails if that does.
@@ -244,6 +253,9 @@ impl<'a> Place<'a> {
             let (before, version) = self.read().await?;
             let mut record = before.clone();
             change(&mut record);
+            if record.since_ms > before.since_ms {
+                record.add_grant_tokens(&self.grant_tokens());
+            }
             if record == before || self.write(version, &record).await? {
                 return Ok(record);
             }

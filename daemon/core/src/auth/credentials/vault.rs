@@ -77,8 +77,7 @@ impl Credentials {
             }
         }
         .await;
-        let prefix = format!("{server} ");
-        self.entries.retain(|key, _| !key.starts_with(&prefix));
+        self.entries.retain(|key, _| key.server != server);
         (deleted, outcome)
     }
 
@@ -114,7 +113,7 @@ impl Credentials {
         .await
     }
 
-    /// As [`Self::connections`], with each holder and the claims that its record has of a person.
+    /// As [`Self::connections`], with a row for each set of claims that a record has of its holder.
     pub async fn owners(
         &self,
         target: &HttpTarget,
@@ -122,16 +121,18 @@ impl Credentials {
         most: u32,
     ) -> Result<(Vec<(String, Claims)>, Option<String>), Problem> {
         self.store.keys()?;
-        self.rows(of_server(&target.server, after, most), |holder, sealed| {
+        let rows = self.rows(of_server(&target.server, after, most), |holder, sealed| {
             let (record, _) = self.place(target, holder).opened(sealed)?;
             let claims = record.names.unwrap_or_else(|| {
                 let mut claims = Claims::default();
                 claims.set("sub", &record.name);
                 claims
             });
-            Ok((holder.to_owned(), claims))
-        })
-        .await
+            let sets = [claims].into_iter().chain(record.claims);
+            Ok(Vec::from_iter(sets.map(|set| (holder.to_owned(), set))))
+        });
+        let (rows, next) = rows.await?;
+        Ok((rows.concat(), next))
     }
 
     /// As [`Self::connections`], for a server that is gone.
@@ -200,7 +201,7 @@ impl Credentials {
             ..VaultPage::default()
         };
         let mut outdated = Vec::new();
-        // The table also has the pins of servers, which are not sealed.
+        // The table also has pins and running tasks, which the vault key does not seal.
         for stored in records.iter().filter(|stored| !stored.key.starts_with('#')) {
             let (name, holder) = split_key(stored);
             let target = view.servers.get(name).and_then(|server| server.http());

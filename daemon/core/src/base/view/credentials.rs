@@ -187,6 +187,8 @@ pub struct Account {
     pub scope: String,
     /// Whose connection, keys or exchanged token it uses.
     pub holder: Option<Arc<str>>,
+    /// What the caller's token says, if the holder is a person.
+    pub identity: Option<Arc<super::Identity>>,
     /// Those with claims, and those of the client that pass.
     pub headers: Vec<(HeaderName, String)>,
     /// The issuer of the caller's token, and that token, if it is to be exchanged.

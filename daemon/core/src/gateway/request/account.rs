@@ -31,25 +31,27 @@ pub fn bind(context: &mut RequestContext) {
 
 #[cold]
 fn bind_copy(context: &mut RequestContext) {
-    let Some((server, profile)) = &context.caller.upstream else {
-        return;
-    };
-    let (Some(target), Some(account)) = (server.http(), account(context, server)) else {
-        return;
-    };
+    if let Some(caller) = with_copy(&context.caller, &context.headers) {
+        context.caller = Rc::new(caller);
+    }
+}
+
+/// The caller with its own copy of the server, if the server needs one.
+pub fn with_copy(caller: &Caller, headers: &Fields) -> Option<Caller> {
+    let (server, profile) = caller.upstream.as_ref()?;
     let target = HttpTarget {
-        account: Some(account.into()),
-        ..target.clone()
+        account: Some(account(caller, headers, server)?.into()),
+        ..server.http()?.clone()
     };
-    context.caller = Rc::new(Caller {
+    Some(Caller {
         upstream: Some((server.with_target(target), profile.clone())),
-        ..(*context.caller).clone()
-    });
+        ..caller.clone()
+    })
 }
 
 /// [`Server::scope`] of the copy that this request would get.
 pub fn scope<'s>(context: &RequestContext, server: &'s Server) -> Cow<'s, str> {
-    match account(context, server) {
+    match account(&context.caller, &context.headers, server) {
         Some(account) => account.scope.into(),
         None => Cow::Borrowed(&server.name),
     }
@@ -64,12 +66,12 @@ pub fn forwarded(context: &RequestContext) -> impl Iterator<Item = Field<'_>> {
     })
 }
 
-fn account(context: &RequestContext, server: &Server) -> Option<Account> {
+fn account(caller: &Caller, client: &Fields, server: &Server) -> Option<Account> {
     let auth = server
         .auth()
         .filter(|auth| auth.differs_by_caller() || auth.is_of_user())?;
-    let (person, mut account) = (context.caller.person.as_deref(), Account::default());
-    let mut headers = from_client(auth, &context.headers);
+    let (person, mut account) = (caller.person.as_deref(), Account::default());
+    let mut headers = from_client(auth, client);
     for header in &auth.claims {
         match claim(person, header) {
             Ok(value) => headers.push((header.name.clone(), value)),
@@ -88,10 +90,11 @@ fn account(context: &RequestContext, server: &Server) -> Option<Account> {
     }
     if auth.is_personal() || auth.exchanges() {
         let holder = person.map_or_else(
-            || grant_holder(&context.caller.grant.id),
+            || grant_holder(&caller.grant.id),
             |person| person_holder(&person.key),
         );
         account.holder = Some(holder.into());
+        account.identity = person.map(|person| person.identity.clone());
     }
     let mut identity = account.holder.as_deref().unwrap_or_default().to_owned();
     identity += &account.token_scopes;
