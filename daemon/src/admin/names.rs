@@ -52,6 +52,8 @@ pub(super) struct GrantLimit<'a> {
     is_for_people: bool,
     /// Whose counter the grant's calls are charged to, unless they belong to a session: grant id, server name or `*`.
     pub(super) scope_value: &'a str,
+    /// What stands for the grant in the keys of its counters.
+    owner: &'a str,
 }
 
 impl<'a> GrantLimit<'a> {
@@ -61,16 +63,17 @@ impl<'a> GrantLimit<'a> {
             let bindings = grant.servers.values();
             let limits = bindings.flat_map(|binding| {
                 let limits = binding.policy.iter().flat_map(|policy| &policy.limits);
-                limits.map(|limit| (limit, &binding.server))
+                limits.map(move |limit| (limit, binding))
             });
             let counted = limits.filter(|(limit, _)| matches!(limit.kind, Kind::Rate(_)));
-            counted.map(|(limit, server)| Self {
+            counted.map(|(limit, binding)| Self {
+                owner: binding.keys.owner(&grant.id),
                 limit,
                 grant: &grant.id,
                 is_for_people: grant.who.is_some(),
                 scope_value: match limit.scope {
                     Scope::Session | Scope::Grant => &grant.id,
-                    Scope::Server => &server.name,
+                    Scope::Server => &binding.server.name,
                     Scope::All => "*",
                 },
             })
@@ -84,7 +87,11 @@ impl<'a> GrantLimit<'a> {
 
     /// The counter's key. It is not known for the values of an argument.
     pub(super) fn counter(&self, secret: &HashKey) -> Option<CounterKey> {
-        let hashed = || counter_key(secret, self.limit.identity, self.scope_value, None);
+        let value = match self.limit.scope {
+            Scope::Session | Scope::Grant => self.owner,
+            Scope::Server | Scope::All => self.scope_value,
+        };
+        let hashed = || counter_key(secret, self.limit.identity, value, None);
         (!self.limit.has_key).then(hashed)
     }
 

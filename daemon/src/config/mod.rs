@@ -59,6 +59,8 @@ pub struct Loaded {
     /// What its comments say of the grants that have moved: see [`grant_entry::moved`].
     pub(crate) moved_grants: Vec<serde_json::Value>,
     pub(crate) server_files: ServerFiles,
+    /// The `cluster.commands_from_cluster` that is in force, which no reload changes.
+    allows_stored_commands: bool,
     /// It was loaded by [`load_for_review`], and cannot serve.
     is_for_review: bool,
 }
@@ -215,10 +217,13 @@ pub(crate) fn attempt_after(
             };
         }
     };
-    let running = running.map(|settings| &settings.secret);
+    let secret = running.map(|settings| &settings.secret);
     let (mut outcome, mut seen) =
-        resolve::resolve(source, &Sources::default(), revision, running, earlier);
+        resolve::resolve(source, &Sources::default(), revision, secret, earlier);
     if let Ok(loaded) = &mut outcome {
+        if let Some(running) = running {
+            loaded.allows_stored_commands = running.cluster.commands_from_cluster;
+        }
         loaded.files.insert(0, own.path.clone());
     }
     seen.push(own);

@@ -1,8 +1,8 @@
 //! Changes of the cluster's control plane: checked against what this node knows, proposed on that condition,
 //! acknowledged when committed.
 
-use super::{Objection, ReloadState, ViewRequest, imported};
-use crate::{clock, view::ActiveView};
+use super::{Objection, ReloadState, ViewRequest, imported, plan::has_who};
+use crate::{clock, config::resource::GENERATION, view::ActiveView};
 use cluster::{
     handle::{Error, Handle, OperateResult},
     wire::Operate,
@@ -30,8 +30,8 @@ const ACTIVE_WAIT: Duration = Duration::from_secs(5);
 const CHANGE_BYTES: usize = 24;
 /// How often an unconditional change is tried when others change the same resource.
 const TRIES: usize = 4;
-/// Nodes that know these rules also know a grant's key `moved`.
-const MOVED_RULES: u32 = 7;
+/// Nodes that know these rules also know a grant's keys `moved` and `generation`.
+const OWN_KEYS_RULES: u32 = 7;
 
 pub struct Writer<'a> {
     pub cluster: &'a Handle,
@@ -99,8 +99,8 @@ impl Writer<'_> {
         let mut written = deleting.await?;
         written.remarks.extend(is_copy.then(|| {
             format!(
-                "warning: what commands have changed in `{name}` is forgotten, also a revocation or a rotation. \
-                 Its first token works again if a file brings it back"
+                "warning: the present nodes go on refusing the first token of `{name}`. A node with \
+                 a new data directory would accept it from an old file"
             )
         }));
         Ok(written)
@@ -141,7 +141,12 @@ impl Writer<'_> {
         let copy = self
             .reloads
             .files()
-            .and_then(|files| imported::copy(&files, name));
+            .and_then(|files| imported::copy(&files, name))
+            // The entry of a grant that has moved and was deleted is not in the view.
+            .filter(|_| {
+                let view = self.views.load();
+                view.is_some_and(|view| view.grants.values().any(|grant| *grant.id == *name))
+            });
         if copy.is_none() {
             self.must_exist(Kind::Grant, name).await?;
         }
@@ -154,48 +159,54 @@ impl Writer<'_> {
         .await
     }
 
-    /// Makes the change of an imported grant one after which the grant needs no entry in a file.
-    pub(crate) async fn move_imported(&self, change: &mut Change) -> Result<(), WriteError> {
+    /// Gives a grant's new document the keys that the gateway writes: an imported grant then needs
+    /// no entry in a file, and one with a deleted grant's id has counters of its own.
+    pub(crate) async fn complete_grant(&self, change: &mut Change) -> Result<(), WriteError> {
         let read =
             |body: &Body| serde_json::from_slice::<Map<String, Value>>(body.as_deref()?).ok();
-        let Some(mut new) = (change.kind == Kind::Grant)
+        let Some(written) = (change.kind == Kind::Grant)
             .then(|| read(&change.body))
             .flatten()
         else {
             return Ok(());
         };
-        if let Some(present) = self
-            .control()
-            .get(Kind::Grant, &change.name)
-            .and_then(|own| read(&own.body))
+        let id = &change.name;
+        let control = self.control();
+        let present = control.get(Kind::Grant, id);
+        let mut new = written.clone();
+        imported::inherit(
+            &present.and_then(|own| read(&own.body)).unwrap_or_default(),
+            &mut new,
+        );
+        let replaced = new.get("replaces").and_then(Value::as_str);
+        if let Some(Ok(token)) = replaced.map(TokenHash::parse) {
+            let has_entry = (self.reloads.files())
+                .is_some_and(|files| imported::original(&files.view, id, token).is_some());
+            if new.get("revoked") == Some(&Value::Bool(true)) {
+                // A revocation needs no entry anyway, and earlier releases must understand it.
+                new.shift_remove("moved");
+            } else if has_entry && self.do_all_know_own_keys().await? {
+                new.insert("moved".into(), true.into());
+            }
+        } else if present.is_none()
+            && !has_who(&new)
+            && (control.knows(Kind::Grant, id) || self.views.had_grant(id))
+            && self.do_all_know_own_keys().await?
         {
-            imported::inherit(&present, &mut new);
+            new.insert(GENERATION.into(), control.version().into());
         }
-        let Some(Ok(token)) = new
-            .get("replaces")
-            .and_then(Value::as_str)
-            .map(TokenHash::parse)
-        else {
-            return Ok(());
-        };
-        let has_entry = (self.reloads.files())
-            .is_some_and(|files| imported::original(&files.view, &change.name, token).is_some());
-        if new.get("revoked") == Some(&Value::Bool(true)) {
-            // A revocation needs no entry anyway, and nodes of earlier releases must understand it.
-            new.shift_remove("moved");
-        } else if has_entry && self.do_all_know_moved().await? {
-            new.insert("moved".into(), true.into());
+        if new != written {
+            change.body = Some(Value::Object(new).to_string().into_bytes().into());
         }
-        change.body = Some(Value::Object(new).to_string().into_bytes().into());
         Ok(())
     }
 
     /// The cluster's rules say nothing of its lease clients, which read the grants too.
-    async fn do_all_know_moved(&self) -> Result<bool, Error> {
+    async fn do_all_know_own_keys(&self) -> Result<bool, Error> {
         let members = self.cluster.status().await?.members;
         let mut clients = members.iter().filter(|member| member.role == Role::Client);
-        let do_clients_know = clients.all(|client| client.rules_max >= MOVED_RULES);
-        Ok(do_clients_know && self.cluster.has_rules(MOVED_RULES).await?)
+        let do_clients_know = clients.all(|client| client.rules_max >= OWN_KEYS_RULES);
+        Ok(do_clients_know && self.cluster.has_rules(OWN_KEYS_RULES).await?)
     }
 
     async fn write(
@@ -217,7 +228,7 @@ impl Writer<'_> {
                 expect: Some(if_version.unwrap_or(version)),
                 by: self.by.clone(),
             };
-            self.move_imported(&mut change).await?;
+            self.complete_grant(&mut change).await?;
             let remarks = match checked {
                 true => self.check(vec![change.clone()]).await?,
                 false => Vec::new(),

@@ -238,6 +238,11 @@ fn a_change_that_would_make_no_good_view_is_refused_with_what_to_do() {
         "{secret}"
     );
     write("command: cat\n");
+    gate.rewrite(&format!(
+        "{files}cluster: {{ commands_from_cluster: true }}\n"
+    ));
+    let reloaded = support::told(&support::ask(&gate, &["reload"]));
+    assert!(reloaded.contains("RESTART IS NEEDED"), "{reloaded}");
     let command = refused(&gate, &["server", "put", "t", path]);
     assert!(
         command.contains("cluster.commands_from_cluster"),

@@ -47,6 +47,109 @@ fn a_new_grant_with_a_deleted_ones_id_has_neither_its_counters_nor_its_marks() {
 }
 
 #[test]
+fn a_new_grant_has_its_own_counters_for_values_that_the_node_has_forgotten() {
+    let _simulation = Simulation::start();
+    let server = upstream();
+    let limit = json!({ "counter": "each", "window": "month", "max": 1, "key": "args.message", "keys_max": 1 });
+    let policy =
+        json!({ "version": "1", "default": "deny", "tools": { "echo": { "limits": [limit] } } });
+    let mut gate = Gate::start(&format!(
+        "servers: {{ s: {{ url: '{}' }} }}\npolicies: {{ p: {{ inline: {policy} }} }}\n",
+        server.url()
+    ));
+    let folder = tempfile::tempdir().unwrap();
+    std::fs::create_dir(folder.path().join("grants")).unwrap();
+    std::fs::write(
+        folder.path().join("grants/g.yaml"),
+        "{ label: L, servers: { s: p } }",
+    )
+    .unwrap();
+    for _ in 0..3 {
+        let created = ask_skipping(&gate, &["grant", "create", "--id", "g", "--server", "s=p"]);
+        let mut token = new_token();
+        token.text = operator::out(&created).trim().to_owned();
+        let call = || {
+            gate.client("s", &token)
+                .call("echo", json!({ "message": "m" }))
+                .denial()
+        };
+        assert_eq!(call(), None);
+        for said in ["1 changed", "0 changed"] {
+            let applied = ask_skipping(&gate, &["apply", folder.path().to_str().unwrap()]);
+            assert!(told(&applied).contains(said), "{applied:?}");
+        }
+        assert_eq!(
+            call().as_deref(),
+            Some("limit"),
+            "a change keeps the counter"
+        );
+        operator::done(&gate, &["grant", "delete", "g"]);
+        gate = gate.restart(rustix::process::Signal::INT);
+    }
+}
+
+#[test]
+fn the_key_of_a_grant_that_left_during_an_outage_goes_to_no_other_and_outlasts_an_outdated_file() {
+    use rustix::process::Signal;
+    use support::setups::{
+        credentials::{VAULT_KEY, operate},
+        own_reply::two_nodes,
+    };
+    let server = upstream();
+    let [kept, replaced, gone, successor] = [(); 4].map(|()| new_token());
+    let grants = |all: &[(&str, &Token)]| {
+        let entry = |(id, token): &(&str, &Token)| json!({ "id": id, "token_sha256": token.sha256, "servers": { "s": "p" } });
+        serde_json::Value::from_iter(all.iter().map(entry)).to_string()
+    };
+    let first = grants(&[("kept", &kept), ("replaced", &replaced), ("gone", &gone)]);
+    let second = grants(&[("kept", &kept), ("replaced", &successor)]);
+    let [mut voter, mut client] = two_nodes(&format!(
+        "auth: {{ vault_key: '{VAULT_KEY}' }}\ngrants: {first}\n\
+         servers: {{ s: {{ url: '{}', headers: {{ X-Key: {{ personal: Key }} }} }} }}\n\
+         policies: {{ p: {{ inline: {{ version: '1', default: allow }} }} }}\n",
+        server.url()
+    ));
+    for id in ["kept", "replaced", "gone"] {
+        eventually("it has a key", || {
+            operate(voter.gate(), &format!("grant secret {id} s"), "k").is_ok()
+        });
+    }
+    client.kill();
+    let mut gate = voter.gate.take().unwrap();
+    gate.signal(Signal::INT);
+    gate.wait();
+    gate.rewrite(&voter.config.replace(&first, "[]"));
+    let gate = gate.restart_ended();
+    within(REAL_PATIENCE, "the voter misses the grants", || {
+        gate.log().contains("until every node has answered")
+    });
+
+    gate.rewrite(&voter.config.replace(&first, &second));
+    operator::reload(&gate);
+    let has_key = |token| {
+        let before = server.recorder().count("echo");
+        gate.client("s", token).call("echo", json!({}));
+        server.recorder().count("echo") > before
+    };
+    assert!(has_key(&kept) && !has_key(&successor));
+    operate(&gate, "grant secret replaced s", "own").unwrap();
+    let is_stored = || {
+        operate(&gate, "server connections s", "")
+            .unwrap()
+            .contains("grant/gone")
+    };
+    assert!(is_stored());
+
+    client.config = client.config.replace(&first, &second);
+    client.start();
+    eventually("no node has the grant, so its key is deleted", || {
+        operator::reload(&gate);
+        !is_stored()
+    });
+    assert!(has_key(&kept) && has_key(&successor));
+}
+
+#[test]
 fn audit_names_the_sink_that_has_the_earlier_records() {
     let folder = tempfile::tempdir().unwrap();
     let config = |name: &str| {

@@ -49,7 +49,7 @@ pub(super) fn admit<'a>(
         },
         types: None,
         grant: caller.grant,
-        keys: None,
+        keys: caller.keys,
         session: caller.session,
         unix_ms: caller.unix_ms,
     };

@@ -245,6 +245,13 @@ impl Control {
         entry.resource.body.is_some().then_some(&entry.resource)
     }
 
+    /// Whether a resource has this name, or one of the deleted ones that are remembered.
+    pub fn knows(&self, kind: Kind, name: &str) -> bool {
+        self.names
+            .get(&kind)
+            .is_some_and(|names| names.contains_key(name))
+    }
+
     /// All resources of a kind that are not deleted, sorted by name.
     pub fn iter(&self, kind: Kind) -> impl Iterator<Item = &Resource> {
         self.names

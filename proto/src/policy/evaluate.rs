@@ -379,21 +379,24 @@ impl Policy {
         usage: &dyn Usage,
     ) -> Result<Charge<'a>, Denial<'a>> {
         let limit = &self.limits[take.index];
-        let scope_value = match (limit.scope, call.session) {
-            (Scope::Session, Some(session)) => session,
-            (Scope::Session, None) | (Scope::Grant, _) => call.grant,
-            (Scope::Server, _) => &self.server,
-            (Scope::All, _) => "*",
+        let grant = call.keys.map_or(call.grant, |keys| keys.owner(call.grant));
+        let scope_value = |grant: &'a str| -> &'a str {
+            match (limit.scope, call.session) {
+                (Scope::Session, Some(session)) => session,
+                (Scope::Session, None) | (Scope::Grant, _) => grant,
+                (Scope::Server, _) => &self.server,
+                (Scope::All, _) => "*",
+            }
         };
         let kept = || {
             call.keys?
-                .of(&self.limits, &self.secret, call.grant, take.of_grant?)
+                .of(&self.limits, &self.secret, grant, take.of_grant?)
         };
         let key = self.fixed_keys[take.index]
             .or_else(kept)
             .unwrap_or_else(|| {
                 let key = key_value.as_deref();
-                counter_key(&self.secret, limit.identity, scope_value, key)
+                counter_key(&self.secret, limit.identity, scope_value(grant), key)
             });
         if take.bounded && amount > limit.max {
             let used = usage.used(limit, key, call.unix_ms);
@@ -403,8 +406,8 @@ impl Policy {
             limit,
             key,
             amount,
-            scope_value,
-            grant: call.grant,
+            scope_value: scope_value(call.grant),
+            grant,
             keys_max: key_value.as_ref().map(|_| take.keys_max),
             key_text: key_value.map(|value| {
                 if take.is_key_hidden {

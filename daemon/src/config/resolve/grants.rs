@@ -38,6 +38,8 @@ pub(crate) struct GrantDocument {
     pub(crate) replaces: Option<TokenHash>,
     /// Whether it holds without that grant's entry.
     pub(crate) moved: bool,
+    /// Tells a stored grant's counters from those of earlier grants with its id.
+    pub(super) generation: Option<u64>,
     pub(crate) expires_ms: Option<u64>,
     pub(crate) revoked: bool,
     pub(crate) tokens: Vec<Token>,
@@ -77,10 +79,12 @@ impl GrantDocument {
         let unresolved = self.unresolved(&servers);
         let grant = |former, expires_ms| {
             let mut servers = servers.clone();
-            if self.who.is_some() {
-                servers
-                    .values_mut()
-                    .for_each(|binding| binding.keys = Keys::unkept());
+            for binding in servers.values_mut() {
+                if self.who.is_some() {
+                    binding.keys = Keys::unkept();
+                } else if let Some(generation) = self.generation {
+                    binding.keys = Keys::of_generation(&self.id, generation);
+                }
             }
             Arc::new(Grant {
                 id: self.id.clone(),
@@ -294,6 +298,7 @@ impl Resolver<'_> {
             client: self.client_of_grant(raw),
             replaces: self.replaced_token(raw),
             moved: raw.moved,
+            generation: None,
             expires_ms: expires.and_then(|expires| self.moment(expires)),
             revoked: raw.revoked,
             tokens: self.tokens(raw),

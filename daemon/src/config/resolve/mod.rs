@@ -35,7 +35,7 @@ pub(crate) use grants::GrantDocument;
 use policies::CompileSettings;
 pub(crate) use policies::PATTERN_BYTES_MAX;
 pub use policies::PolicyDocument;
-use proto::doc::{self, Document, Node, Pos, Problem, Severity, Spanned, suggest};
+use proto::doc::{self, Document, Node, Pos, Problem, ProblemKind, Severity, Spanned, suggest};
 pub(crate) use proxy::has_password_in_clear;
 pub(crate) use servers::is_harmless;
 pub use settings::default_admin_socket;
@@ -261,6 +261,7 @@ impl Resolver<'_> {
             );
         }
         Ok(Loaded {
+            allows_stored_commands: settings.cluster.commands_from_cluster,
             settings,
             view: Arc::new(view),
             remarks: std::mem::take(&mut self.problems),
@@ -324,10 +325,18 @@ impl Resolver<'_> {
         }
         self.add_all(vec![Problem {
             severity,
-            at,
-            pointer: String::new(),
-            message,
+            ..Problem::error(at, "", message)
         }]);
+    }
+
+    /// Gives a kind to the problems that `check` finds.
+    fn with_kind<T>(&mut self, kind: ProblemKind, check: impl FnOnce(&mut Self) -> T) -> T {
+        let known = self.problems.len();
+        let checked = check(self);
+        for found in &mut self.problems[known..] {
+            found.problem.kind = kind;
+        }
+        checked
     }
 
     fn error(&mut self, at: Pos, message: impl Into<String>) {

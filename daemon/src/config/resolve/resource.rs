@@ -39,13 +39,16 @@ pub(crate) struct Surroundings<'a> {
     is_for_review: bool,
 }
 
+/// The key of a stored grant that only the gateway writes, if an earlier grant has had its id.
+pub(crate) const GENERATION: &str = "generation";
+
 impl<'a> Surroundings<'a> {
     pub(crate) fn new(files: &'a Loaded) -> Self {
         Self {
             sources: Sources::default(),
             bounds: &files.view.bounds,
             compile: &files.resources.compile,
-            commands: files.settings.cluster.commands_from_cluster,
+            commands: files.allows_stored_commands,
             sealing: Some((
                 &files.view.auth.vault_keys,
                 &files.settings.cluster.data_dir,
@@ -160,10 +163,15 @@ pub(crate) fn grant(name: &str, body: &[u8], with: Surroundings<'_>) -> Reading<
     read(Kind::Grant, name, body, with, |resolver, node| {
         let mut node = node.clone();
         let at = node.at;
+        let mut generation = None;
         if let Some(entry) = node.entries().iter().find(|entry| entry.key == "id") {
             let message = "a stored grant has no `id`: its name is its id";
             resolver.error(entry.key_at, message);
         } else if let Value::Map(entries) = &mut node.value {
+            let written = entries
+                .extract_if(.., |entry| entry.key == GENERATION)
+                .next();
+            generation = written.and_then(|entry| resolver.read::<u64>(&entry.value));
             entries.push(Entry {
                 key: "id".to_owned(),
                 key_at: at,
@@ -174,7 +182,9 @@ pub(crate) fn grant(name: &str, body: &[u8], with: Surroundings<'_>) -> Reading<
             });
         }
         let raw: raw::Grant = resolver.read(&node)?;
-        Some(resolver.grant_document(&raw))
+        let mut grant = resolver.grant_document(&raw);
+        grant.generation = generation;
+        Some(grant)
     })
 }
 
@@ -212,7 +222,14 @@ fn read_text<T>(
         value: name.to_owned(),
         at: start,
     };
-    resolver.name(&spanned, kind_word(kind).trim_start_matches("access "));
+    resolver.name(
+        &spanned,
+        if kind == Kind::Access {
+            "set"
+        } else {
+            kind_word(kind)
+        },
+    );
     let text = resolver.decode(body);
     let mut value = text.and_then(|text| step(&mut resolver, &text));
     if let Err(problems) = resolver.settle() {

@@ -126,8 +126,8 @@ pub(super) fn subject(charge: &Charge<'_>, window: Window) -> Subject {
                 &HashKey(charge.limit.identity.0.to_le_bytes()),
                 charge.limit.identity,
                 match charge.limit.scope {
-                    Scope::Session => charge.grant,
-                    Scope::Grant | Scope::Server | Scope::All => charge.scope_value,
+                    Scope::Session | Scope::Grant => charge.grant,
+                    Scope::Server | Scope::All => charge.scope_value,
                 },
                 None,
             ),
