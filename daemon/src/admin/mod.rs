@@ -26,6 +26,7 @@ mod earlier;
 pub mod ended;
 mod error;
 mod figures;
+pub(crate) mod file_ends;
 mod fleet;
 mod guard;
 mod history;
@@ -85,6 +86,7 @@ pub use remote::RemoteAdmin;
 pub use routes::Handler;
 pub use servers::{Servers, page_of_tools};
 pub use show::shortened;
+pub(crate) use stop::check_stop;
 pub use warnings::{ToolNames, crowded_endpoints, warnings};
 
 use crate::{

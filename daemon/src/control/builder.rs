@@ -9,14 +9,13 @@ use crate::{
         AccessSet, Bindings, Entry, FileProblem, GrantDocument, Loaded, PolicyDocument, Reading,
         Rejected, Resources, Surroundings, Unusable, resource, watch::Seen, who_problem,
     },
-    spawner::privileges,
-    view::{AccessSummary, Binding, DefinedIn, Grant, RunAs, Server, Transport, Unresolved, View},
+    view::{AccessSummary, Binding, DefinedIn, Grant, Server, Unresolved, View},
 };
 use foldhash::fast::RandomState;
 use proto::{
     admin::control::a_kind,
     control::{Control, Kind, Resource},
-    doc::Severity,
+    doc::{ProblemKind, Severity},
     grant::TokenHash,
     id::ServerName,
 };
@@ -158,7 +157,7 @@ impl ViewBuilder {
     }
 
     /// Warnings and notes about a document that was read.
-    pub(super) fn remarks(&self, kind: Kind, name: &str) -> Vec<String> {
+    pub(super) fn remarks(&self, kind: Kind, name: &str) -> &[FileProblem] {
         let remarks = match kind {
             Kind::Server => self.servers.get(name).map(|cached| &cached.remarks),
             Kind::Policy => self.policies.get(name).map(|cached| &cached.remarks),
@@ -166,7 +165,7 @@ impl ViewBuilder {
             Kind::Access => self.access.get(name).map(|cached| &cached.remarks),
             Kind::Stop => None,
         };
-        lines(remarks.into_iter().flatten())
+        remarks.map_or(&[], |remarks| remarks)
     }
 
     /// A policy of the cluster as it was last read.
@@ -224,9 +223,11 @@ impl ViewBuilder {
         }
 
         let (mut grants, mut people) = (files.view.grants.clone(), files.view.people.clone());
+        let deleted = self.deleted_entries(files);
         let replaced = self
             .leftovers(files)
             .map(|left| left.id)
+            .chain(deleted.iter().copied())
             .collect::<HashSet<_>>();
         if !replaced.is_empty() {
             grants.retain(|_, grant| grant.revoked || !replaced.contains(&*grant.id));
@@ -238,8 +239,11 @@ impl ViewBuilder {
             failures.add(resource, cached.why.iter().cloned());
             let copy = cached.value.as_deref().filter(|own| own.replaces.is_some());
             let entries = copy.map_or_else(Vec::new, |copy| imported::leftovers(files, copy));
+            if let Some(copy) = copy {
+                self.file_ends.note(copy, resource.version, &entries);
+            }
             if let Some(copy) = copy
-                && (self.file_ends.note(copy, resource.version, &entries)
+                && (self.file_ends.would_revive(files, copy)
                     || entries.iter().any(|left| left.entry.revoked)
                     || imported::lacks_entry(files, copy))
             {
@@ -310,6 +314,7 @@ impl ViewBuilder {
         view.warnings.extend(view.idle_rules());
         let entries = self.leftovers(files).map(|left| left.warning());
         view.warnings.extend(BTreeSet::from_iter(entries));
+        view.warnings.extend(deleted.into_iter().map(deleted_entry));
         let revocations = view.grants_of_people().filter(|grant| grant.revoked);
         let futile = Vec::from_iter(revocations.filter_map(|grant| {
             let issuer = crate::config::unknown_issuer(grant.who.as_ref()?, &view.auth)?;
@@ -337,14 +342,31 @@ impl ViewBuilder {
             .grants
             .values()
             .filter_map(|cached| cached.value.as_deref());
-        let revived = stored.filter(|grant| imported::is_revived(grant, before, files));
+        let revived = stored.filter(|grant| {
+            self.file_ends.would_revive(files, grant) && !self.file_ends.would_revive(before, grant)
+        });
         errors.extend(revived.map(|grant| format!("error: the files have ended the grant `{0}`, and cannot revive it: run `tollgate grant revoke {0}` first", grant.id)));
+        let returned = &self.deleted_entries(files) - &self.deleted_entries(before);
+        errors.extend(
+            returned
+                .into_iter()
+                .map(|id| format!("error: {}", deleted_entry(id))),
+        );
         errors.sort_unstable();
         if errors.is_empty() {
             Ok(())
         } else {
             Err(errors.join("\n"))
         }
+    }
+
+    /// The ids of the entries whose grants have moved and are no longer stored.
+    fn deleted_entries<'f>(&self, files: &'f Loaded) -> BTreeSet<&'f str> {
+        let mut ids = self.file_ends.moved_entries(files);
+        for left in self.leftovers(files) {
+            ids.remove(left.id);
+        }
+        ids
     }
 
     fn leftovers<'a>(&'a self, files: &'a Loaded) -> impl Iterator<Item = Leftover<'a>> {
@@ -358,28 +380,22 @@ impl ViewBuilder {
     /// Commands that cannot start, then what is wrong with policies and servers of the cluster, which no `check` of a file
     /// shows.
     fn warnings(&self, servers: &BTreeMap<ServerName, Arc<Server>>) -> Vec<String> {
-        let why = resource::NEEDS_SAME_USER;
-        let (mut stopped, mut others) = (Vec::new(), Vec::new());
+        let mut warnings = Vec::from_iter(unstartable_commands(servers));
+        warnings.extend(self.policy_faults());
         for (name, server) in servers {
-            if let Transport::Stdio(target) = &server.transport
-                && target.run_as != RunAs::Gateway
-                && !privileges::may_change_users()
-            {
-                stopped.push(format!("server {name} {}: {why}", super::CANNOT_START));
-            }
             let cached = self
                 .servers
                 .get(&**name)
                 .filter(|_| server.origin == DefinedIn::Cluster);
             for FileProblem { problem, .. } in cached.iter().flat_map(|cached| &cached.remarks) {
-                if problem.severity == Severity::Warning && problem.message != why {
-                    others.push(format!("server {name}: {}", problem.message));
+                if problem.severity == Severity::Warning
+                    && problem.kind != ProblemKind::NeedsSameUser
+                {
+                    warnings.push(format!("server {name}: {}", problem.message));
                 }
             }
         }
-        stopped.extend(self.policy_faults());
-        stopped.extend(others);
-        stopped
+        warnings
     }
 
     fn policy_faults(&self) -> Vec<String> {
@@ -459,6 +475,15 @@ impl ViewBuilder {
     }
 }
 
+/// A warning for each command that this node may not start.
+pub(crate) fn unstartable_commands(
+    servers: &BTreeMap<ServerName, Arc<Server>>,
+) -> impl Iterator<Item = String> {
+    let stopped = servers.iter().filter(|(_, server)| server.cannot_start());
+    let why = resource::NEEDS_SAME_USER;
+    stopped.map(move |(name, _)| format!("server {name} {}: {why}", super::CANNOT_START))
+}
+
 /// The access sets that can be used, as they are shown.
 fn summaries(resources: &Resources, files: &Loaded) -> Arc<[AccessSummary]> {
     let usable = resources.access.iter();
@@ -522,6 +547,13 @@ fn refresh<T>(
 
 fn lines<'a>(problems: impl Iterator<Item = &'a FileProblem>) -> Vec<String> {
     problems.map(ToString::to_string).collect()
+}
+
+fn deleted_entry(id: &str) -> String {
+    format!(
+        "the token of `{id}` has moved into the gateway, and no file can bring it back: remove \
+         the entry, or give it a token from `tollgate grant new`"
+    )
 }
 
 fn in_both(resource: &Resource) -> String {

@@ -1,35 +1,64 @@
-//! Remembers in the data directory when this node's files end grants that have moved, so that no
-//! edit revives one, not even while the node is down.
+//! Remembers in the data directory what no edit of the files may undo, not even while the node is
+//! down: which tokens have moved out of them, and when they end a grant that has moved.
 
-use super::imported::Leftover;
-use crate::{clock, config::GrantDocument, state_file::StateFile};
-use proto::control::{Control, Kind};
+use super::imported::{Leftover, leftovers, replaced_token};
+use crate::{
+    clock,
+    config::{GrantDocument, Loaded},
+    state_file::StateFile,
+};
+use proto::{
+    control::{Control, Kind, RESOURCES_MAX},
+    grant::TokenHash,
+};
 use serde::{Deserialize, Serialize};
-use std::{collections::BTreeMap, io, path::Path};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    io,
+    path::Path,
+};
 
 const VERSION: u32 = 1;
 
 #[derive(Clone, Default)]
 pub(super) struct FileEnds {
-    /// By the grant's id.
-    grants: BTreeMap<String, FileEnd>,
-    saved: BTreeMap<String, FileEnd>,
+    known: StoredEnds,
+    saved: StoredEnds,
 }
 
-#[derive(Clone, PartialEq, Serialize, Deserialize)]
-struct FileEnd {
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct FileEnd {
     /// Milliseconds since 1970; 0 for a revocation.
-    at_ms: u64,
+    pub(crate) at_ms: u64,
     /// The replaced token, since a later grant may have the same id.
     replaces: String,
     /// A version of the control plane that has the grant.
     control: u64,
 }
 
-#[derive(Serialize, Deserialize)]
+#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 struct StoredEnds {
     version: u32,
+    /// The ends that the stored grants do not have yet, by the grants' ids.
     grants: BTreeMap<String, FileEnd>,
+    /// The hashes of the tokens that stored grants replace, or did before they were deleted.
+    #[serde(default)]
+    moved_tokens: BTreeSet<String>,
+}
+
+impl FileEnd {
+    /// Whether it ends the grant that has this document.
+    pub(crate) fn is_of(&self, document: &[u8]) -> bool {
+        replaced_token(document).is_some_and(|token| token.to_string() == self.replaces)
+    }
+}
+
+/// The end that its entries give a grant.
+fn end_ms(entries: &[Leftover<'_>]) -> Option<u64> {
+    let ends = entries
+        .iter()
+        .filter_map(|left| left.entry.revoked.then_some(0).or(left.entry.expires_ms));
+    ends.min()
 }
 
 fn file(data_dir: &Path) -> StateFile {
@@ -43,68 +72,82 @@ fn file(data_dir: &Path) -> StateFile {
 
 impl FileEnds {
     pub(super) fn load(data_dir: &Path) -> io::Result<Self> {
-        let stored = file(data_dir).read::<StoredEnds>()?;
-        let grants = stored.map(|stored| stored.grants).unwrap_or_default();
+        let known = file(data_dir).read::<StoredEnds>()?.unwrap_or_default();
         Ok(Self {
-            saved: grants.clone(),
-            grants,
+            saved: known.clone(),
+            known,
         })
     }
 
     pub(super) fn save(&mut self, data_dir: &Path) -> io::Result<()> {
-        if self.grants != self.saved {
-            let stored = StoredEnds {
-                version: VERSION,
-                grants: self.grants.clone(),
-            };
-            file(data_dir).write(&stored)?;
-            self.saved = stored.grants;
+        if self.known != self.saved {
+            self.known.version = VERSION;
+            file(data_dir).write(&self.known)?;
+            self.saved = self.known.clone();
         }
         Ok(())
     }
 
-    /// Notes the end that its entries give a stored grant of this version, and returns whether such
-    /// an end has passed which they no longer show. Until it passes, they may change it.
-    pub(super) fn note(
-        &mut self,
-        grant: &GrantDocument,
-        version: u64,
-        entries: &[Leftover<'_>],
-    ) -> bool {
-        let known = self.grants.remove(&*grant.id);
-        let Some(token) = grant.replaces.filter(|_| grant.moved && !grant.revoked) else {
+    /// Notes the end that its entries give a stored grant of this version. Until that end passes,
+    /// they may change it.
+    pub(super) fn note(&mut self, grant: &GrantDocument, version: u64, entries: &[Leftover<'_>]) {
+        let Some(replaces) = grant.replaces.map(|token| token.to_string()) else {
+            return;
+        };
+        if self.known.moved_tokens.len() < RESOURCES_MAX {
+            self.known.moved_tokens.insert(replaces.clone());
+        }
+        let known = self.known.grants.remove(&*grant.id);
+        let end = if grant.moved && !grant.revoked {
+            let now_ms = clock::now().unix_ms;
+            let passed = known.filter(|end| end.replaces == replaces && end.at_ms <= now_ms);
+            let written = end_ms(entries).map(|at_ms| FileEnd {
+                at_ms,
+                replaces,
+                control: version,
+            });
+            let first = passed
+                .into_iter()
+                .chain(written)
+                .min_by_key(|end| end.at_ms);
+            first.filter(|end| grant.expires_ms.is_none_or(|own_ms| end.at_ms < own_ms))
+        } else {
             // A starting node may not have read the version yet with which the grant has moved.
-            self.grants.extend(
-                known
-                    .filter(|end| version < end.control)
-                    .map(|end| (grant.id.to_string(), end)),
-            );
-            return false;
+            known.filter(|end| version < end.control)
         };
-        let now_ms = clock::now().unix_ms;
-        let replaces = token.to_string();
-        let passed = known.filter(|end| end.replaces == replaces && end.at_ms <= now_ms);
-        let ends = entries
-            .iter()
-            .filter_map(|left| left.entry.revoked.then_some(0).or(left.entry.expires_ms));
-        let sooner = ends
-            .min()
-            .filter(|at_ms| grant.expires_ms.is_none_or(|own_ms| *at_ms < own_ms));
-        let Some(end) = passed.or(sooner.map(|at_ms| FileEnd {
-            at_ms,
-            replaces,
-            control: version,
-        })) else {
-            return false;
-        };
-        let is_lifted = end.at_ms <= now_ms && sooner.is_none_or(|at_ms| at_ms > now_ms);
-        self.grants.insert(grant.id.to_string(), end);
-        is_lifted
+        self.known
+            .grants
+            .extend(end.map(|end| (grant.id.to_string(), end)));
+    }
+
+    /// Whether an end of this grant has passed which these files no longer show.
+    pub(super) fn would_revive(&self, files: &Loaded, grant: &GrantDocument) -> bool {
+        let has_passed = |at_ms| at_ms <= clock::now().unix_ms;
+        let end = self.known.grants.get(&*grant.id).filter(|_| grant.moved);
+        end.is_some_and(|end| has_passed(end.at_ms))
+            && !end_ms(&leftovers(files, grant)).is_some_and(has_passed)
+    }
+
+    /// The ids of the entries that have a token which has moved, and do not revoke it.
+    pub(super) fn moved_entries<'f>(&self, files: &'f Loaded) -> BTreeSet<&'f str> {
+        let tokens = self.known.moved_tokens.iter();
+        let grants = tokens.filter_map(|hash| files.view.grants.get(&TokenHash::parse(hash).ok()?));
+        grants
+            .filter(|grant| !grant.revoked)
+            .map(|grant| &*grant.id)
+            .collect()
+    }
+
+    pub(super) fn unstored(&self) -> BTreeMap<String, FileEnd> {
+        self.known.grants.clone()
     }
 
     pub(super) fn forget_deleted(&mut self, control: &Control) {
-        self.grants.retain(|id, end| {
-            control.version() < end.control || control.get(Kind::Grant, id).is_some()
+        self.known.grants.retain(|id, end| {
+            let body = control
+                .get(Kind::Grant, id)
+                .and_then(|own| own.body.as_deref());
+            control.version() < end.control || body.is_some_and(|body| end.is_of(body))
         });
     }
 }
@@ -120,6 +163,6 @@ mod tests {
         std::fs::write(folder.path().join("ended-grants.json"), text).unwrap();
         let mut ends = FileEnds::load(folder.path()).unwrap();
         ends.forget_deleted(&Control::default());
-        assert_eq!(ends.grants["g"].at_ms, 5);
+        assert_eq!(ends.known.grants["g"].at_ms, 5);
     }
 }

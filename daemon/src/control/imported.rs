@@ -8,8 +8,7 @@
 //! without that key still needs its entry.
 
 use crate::{
-    clock,
-    config::{GrantDocument, Loaded, grant_entry::GrantEntry},
+    config::{GrantDocument, Loaded, grant_entry::GrantEntry, resource::GENERATION},
     view::{DefinedIn, Grant, View},
 };
 use proto::{
@@ -91,26 +90,16 @@ impl Leftover<'_> {
     }
 }
 
-/// Whether new files would bring back a moved grant that the files before have ended.
-pub(super) fn is_revived(stored: &GrantDocument, before: &Loaded, files: &Loaded) -> bool {
-    let has_passed = |end_ms: Option<u64>| end_ms.is_some_and(|ms| ms <= clock::now().unix_ms);
-    let is_ended_by = |files: &Loaded| {
-        let mut entries = leftovers(files, stored).into_iter();
-        entries.any(|left| left.entry.revoked || has_passed(left.entry.expires_ms))
-    };
-    let lives = stored.moved && !stored.revoked && !has_passed(stored.expires_ms);
-    lives && is_ended_by(before) && !is_ended_by(files)
-}
-
 /// Whether a stored grant that has not moved has lost the entry that it needs.
 pub(super) fn lacks_entry(files: &Loaded, stored: &GrantDocument) -> bool {
     let token = stored.replaces.filter(|_| !stored.moved && !stored.revoked);
     token.is_some_and(|token| original(&files.view, &stored.id, token).is_none())
 }
 
-/// Gives a grant's new document the keys of the present one that keep its entries out of use.
+/// Gives a grant's new document the keys of the present one that the gateway has written.
 pub(super) fn inherit(present: &Object, new: &mut Object) {
-    for key in ["replaces", "moved"] {
+    new.shift_remove(GENERATION);
+    for key in ["replaces", "moved", GENERATION] {
         if let Some(value) = present.get(key) {
             new.insert(key.to_owned(), value.clone());
         }

@@ -10,7 +10,7 @@ mod record;
 use super::{
     builder::ViewBuilder,
     check::{Objection, check_changes, read_server},
-    file_ends::FileEnds,
+    file_ends::{FileEnd, FileEnds},
     stops::StopKeeper,
 };
 use crate::{
@@ -33,7 +33,7 @@ use proto::{
     time::Now,
 };
 use std::{
-    collections::HashSet,
+    collections::{BTreeMap, HashSet},
     path::PathBuf,
     sync::Arc,
     time::{Duration, Instant},
@@ -100,15 +100,14 @@ pub struct ReloadState {
     error: ArcSwapOption<String>,
     needs_restart: ArcSwap<Vec<String>>,
     files: ArcSwapOption<Loaded>,
+    /// The ends that only this node's files give to stored grants, by the grants' ids.
+    pub(crate) file_ends: ArcSwap<BTreeMap<String, FileEnd>>,
 }
 
 impl ReloadState {
-    const PARTIAL: &str =
-        "the files are in force, but servers keep their previous secrets for these";
-
     /// Whether this error of a reload only says that servers lack files. All else is active then.
     pub fn is_partial(error: &str) -> bool {
-        error.starts_with(Self::PARTIAL)
+        proto::admin::sentences::is_partial_reload(error)
     }
 
     /// The files that are in force.
@@ -478,6 +477,7 @@ impl ViewManager {
         self.following_meanwhile(spawn_blocking(work))
             .await
             .unwrap_or(Err(Objection::Stopping))
+            .map(|remarks| remarks.into_iter().map(|remark| remark.line).collect())
     }
 
     async fn define(&self, view: &View) -> Result<(), ActivationError> {
@@ -568,6 +568,8 @@ impl ViewManager {
             (view.admin_access).map(|access| self.targets.views.admin_access_for(access));
         view.revision = self.revision + 1;
         let targets = &self.targets;
+        let ends = self.builder.file_ends.unstored();
+        targets.reload_state.file_ends.store(ends.into());
         let (control, unresolved) = (view.control, view.unresolved.len());
         self.revision = targets.views.activate(Arc::new(view));
         targets.metrics.view(self.revision, control, unresolved);

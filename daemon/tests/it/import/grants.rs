@@ -142,6 +142,64 @@ fn another_nodes_entry_is_named_and_no_folder_or_deletion_brings_it_back() {
 }
 
 #[test]
+fn a_voters_entry_ends_a_moved_grant_everywhere_and_a_lease_clients_cannot_be_taken_back() {
+    let server = upstream();
+    let grants = ["a", "b", "c", "d"].map(|id| (id, new_token()));
+    let entries = grants.each_ref().map(|(id, token)| {
+        format!(
+            "- {{ id: {id}, label: s (imported from x), token_sha256: '{}', servers: {{ s: all }} }}\n",
+            token.sha256
+        )
+    });
+    let mut nodes = two_nodes(&format!(
+        "servers: {{ s: {{ url: '{}' }} }}\n\
+         policies: {{ all: {{ inline: {{ version: '1', default: allow }} }} }}\ngrants:\n{}",
+        server.url(),
+        entries.concat()
+    ));
+    let [voter, client] = nodes.each_ref().map(|node| node.gate());
+    let statuses = |gate: &Gate| grants.each_ref().map(|(_, token)| status(gate, "s", token));
+    eventually("the client serves", || statuses(client) == [200; 4]);
+    for (id, _) in &grants {
+        leave_entry(voter, &format!("grant set {id} --label Mine"));
+    }
+    let original = config(client);
+    for (gate, [revoked, expired]) in [
+        (voter, ["id: a,", "id: b,"]),
+        (client, ["id: c,", "id: d,"]),
+    ] {
+        let ended = config(gate)
+            .replace(revoked, &format!("{revoked} revoked: true,"))
+            .replace(
+                expired,
+                &format!("{expired} expires: '2020-01-01T00:00:00Z',"),
+            );
+        edit(gate, &ended).unwrap();
+    }
+    eventually("all have ended", || statuses(client) == [401; 4]);
+    let refusal = edit(client, &original).unwrap_err();
+    assert_says(&refusal, "`c`, and cannot revive it");
+    assert_says(&refusal, "`d`, and cannot revive it");
+    let client = nodes[1].gate.take().unwrap().restart(Signal::INT);
+    eventually("they stay so", || statuses(&client) == [401; 4]);
+}
+
+#[test]
+fn an_old_file_does_not_revive_the_token_of_a_deleted_grant() {
+    let server = upstream();
+    let (gate, [mail, notes]) = start(imported(&server.url()));
+    let old = config(&gate);
+    done(&gate, "grant revoke mail");
+    done(&gate, "grant delete mail");
+    assert_says(&edit(&gate, &old).unwrap_err(), "no file can bring it back");
+    let gate = gate.restart(Signal::INT);
+    assert_says(&said(&gate, "status"), "no file can bring it back");
+    said(&gate, "grant set mail --label Mine");
+    assert_eq!(status(&gate, "mail", &mail), 401);
+    assert_eq!(status(&gate, "notes", &notes), 200);
+}
+
+#[test]
 fn an_undo_ends_its_tokens_at_a_running_gateway() {
     let server = upstream();
     let (gate, [mail, mut notes]) = start(imported(&server.url()));
@@ -273,17 +331,17 @@ fn an_edit_of_the_file_still_ends_a_grant_that_a_command_has_changed() {
     let original = config(&gate);
     let ended = original.replace("- id: mail\n", "- id: mail\n    revoked: true\n");
     edit(&gate, &ended).unwrap();
-    assert_says(
-        &edit(&gate, &original).unwrap_err(),
-        "`mail`, and cannot revive it",
-    );
+    gate.audit(1, |line| {
+        line["by"] == "file" && line["action"] == "grant.revoke"
+    });
+    edit(&gate, &original).unwrap();
     for (server, token) in [("mail", &mail), ("mail", &rotated), ("notes", &notes)] {
         assert_eq!(status(server, token), 401, "{server}");
     }
     edit(&gate, &ended).unwrap();
     let deleted = ask(&gate, &["grant", "delete", "mail"]);
     assert!(deleted.status.success());
-    assert_says(&told(&deleted), "Its first token works again if");
+    assert_says(&told(&deleted), "go on refusing the first token");
     let refused = ask(&gate, &["grant", "delete", "notes"]);
     assert_says(&told(&refused), "`notes` would be again what it is");
     assert_eq!(status("notes", &notes), 401);
@@ -303,7 +361,7 @@ fn a_grant_that_its_file_has_ended_stays_so_after_an_edit_and_a_restart() {
             "id: notes\n    expires: 2020-01-01T00:00:00Z\n",
         );
     edit(&gate, &ended).unwrap();
-    edit(&gate, &original).unwrap_err();
+    fs::write(gate.path("tollgate.yaml"), original).unwrap();
     let gate = gate.restart(Signal::INT);
     assert_eq!(status(&gate, "mail", &mail), 401);
     assert_eq!(status(&gate, "notes", &notes), 401);
@@ -336,7 +394,7 @@ fn a_change_that_the_file_or_a_stored_copy_would_defeat_is_refused() {
     done(&gate, "reload");
     for line in ["grant set mail --expires 90d", "grant rotate mail"] {
         let refused = ask(&gate, &Vec::from_iter(line.split(' ')));
-        assert_says(&told(&refused), "ends at 2020-01-01");
+        assert_says(&told(&refused), " at 2020-01-01");
     }
 
     assert!(!told(&import(&[])).contains("no longer accepts"));
@@ -406,7 +464,9 @@ fn a_revocation_by_label_reaches_a_copy_that_is_not_active() {
         &original.replace("- id: mail\n", "- id: mail\n    revoked: true\n"),
     )
     .unwrap();
-    leave_entry(&gate, "grant revoke --label Mine");
+    set_mode(&gate, 0o400);
+    done(&gate, "grant revoke --label Mine");
+    set_mode(&gate, 0o600);
     edit(&gate, &original).unwrap();
     assert_eq!(status(&gate, "mail", &mail), 401);
 }

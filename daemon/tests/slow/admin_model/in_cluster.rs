@@ -487,6 +487,11 @@ impl Run {
                 if !self.edit(node, &entries) {
                     self.probe(node, Situation::Healthy);
                     self.edit(node, &former);
+                } else if edit == Edit::Revoke && place == Place::Both && node != LEASE_CLIENT {
+                    // A voter stores the revocation.
+                    let stored = &mut self.model.grants.get_mut(&id).unwrap().stored;
+                    stored.as_mut().unwrap().is_revoked = true;
+                    self.version += 1;
                 } else if edit == Edit::Revoke && place == Place::Both {
                     if self.edit(node, &former) {
                         self.report(Violation::FileRevivedStoredGrant, node, &id);

@@ -1,0 +1,72 @@
+//! Stores the end that a voter's files give to a grant that has moved, so that it holds on every
+//! node. A lease client may change nothing that is stored.
+
+use super::{
+    AdminState,
+    control::{failed, writer},
+    guard::Caller,
+    operate::{ChangeError, ChangeResult, audited},
+};
+use crate::{
+    clock,
+    control::{WriteError, edit},
+};
+use proto::{
+    admin::{control::Amend, people::AdminRole},
+    command::Role,
+    control::Kind,
+    time::rfc3339,
+};
+use std::{sync::Arc, time::Duration};
+use tokio::time::timeout;
+
+/// How often ends are looked at that have not passed, or could not be stored.
+const PAUSE: Duration = Duration::from_secs(5);
+
+pub(crate) async fn store(state: Arc<AdminState>) {
+    let mut views = state.views.subscribe();
+    while state.cluster.role() == Role::Voter {
+        if state.reload_state.file_ends.load().is_empty() {
+            let _ = views.changed().await;
+        } else {
+            store_passed(&state).await;
+            let _ = timeout(PAUSE, views.changed()).await;
+        }
+    }
+}
+
+async fn store_passed(state: &AdminState) {
+    let caller = Caller::new("file", AdminRole::Admin);
+    let writer = writer(state, &caller);
+    let active = state.views.load().map(|view| view.control);
+    let ends = state.reload_state.file_ends.load_full();
+    let now_ms = clock::now().unix_ms;
+    let passed = Vec::from_iter(ends.iter().filter(|(_, end)| end.at_ms <= now_ms));
+    // Only the ends of the newest version are certain not to be stored yet.
+    if passed.is_empty() || writer.newest().await.ok().map(|newest| newest.version()) != active {
+        return;
+    }
+    for (id, end) in passed {
+        let expiry = (end.at_ms > 0).then(|| Amend {
+            expires: Some(rfc3339(end.at_ms)),
+            ..Amend::default()
+        });
+        let ended = |document: &[u8]| match &expiry {
+            _ if !end.is_of(document) => Err(WriteError::Unknown),
+            Some(expiry) => edit::amend(document, expiry),
+            None => edit::revoke(document),
+        };
+        let change = async {
+            let written = writer.edit_grant(id, false, ended).await;
+            let written = written.map_err(|error| failed(Kind::Grant, id, error))?;
+            Ok::<_, ChangeError>(ChangeResult {
+                reply: (),
+                version: Some(written.version),
+                detail: Some("its entry in this node's files has ended it".to_owned()),
+            })
+        };
+        let action = expiry.as_ref().map_or("grant.revoke", |_| "grant.amend");
+        // The audit trail has a failure, and the end stays due.
+        let _ = audited(state, &caller, action, Some(id.as_str()), change).await;
+    }
+}
