@@ -92,6 +92,7 @@ impl Gateway {
             credentials: shared.credentials.clone(),
         });
         spawn_local(admin::leftovers::watch(state.clone()));
+        spawn_local(admin::file_ends::store(state.clone()));
         spawn_local(admin::nodes::export_digest(state.clone()));
         tasks.admin = Some(spawn_local(
             listeners.serve(state, tasks.admin_stop.subscribe()),
@@ -120,6 +121,7 @@ impl Gateway {
         }
         tasks.to_abort.extend([
             spawn_local(admin::ended::note_start(shared.peers.clone())).abort_handle(),
+            spawn_local(gateway::resume_calls(shared.clone())).abort_handle(),
             spawn(shared.limiter.run()).abort_handle(),
         ]);
     }

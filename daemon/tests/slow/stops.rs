@@ -124,7 +124,12 @@ fn a_cut_cancels_a_task_once_wherever_it_began_and_was_asked_for() {
     let cancelled = std::sync::Arc::new(AtomicUsize::new(0));
     let counted = cancelled.clone();
     let server = played::played(false, move |asked| {
-        let task = json!({ "taskId": "job", "status": "working" });
+        let id = if asked.params["name"] == "export" {
+            "later"
+        } else {
+            "job"
+        };
+        let task = json!({ "taskId": id, "status": "working" });
         match asked.method {
             "tools/call" => asked.result(json!({ "task": task })),
             "tasks/cancel" => {
@@ -156,9 +161,16 @@ fn a_cut_cancels_a_task_once_wherever_it_began_and_was_asked_for() {
     pause(Duration::from_secs(1));
     assert_eq!([cancelled.load(SeqCst), cuts()], [1, 1]);
 
+    client.legacy("tools/call", json!({ "name": "export", "task": {} }));
+    // The task is stored in the background.
+    pause(Duration::from_secs(1));
     nodes[3].kill();
-    eventually("a cut warns of the node that has left", || {
+    eventually("a cut cancels the task of a node that has left", || {
         ask(nodes[0].gate(), &["cluster", "remove", "d"]);
-        told(&ask(nodes[0].gate(), &stop)).contains("has left the cluster after it had begun tasks")
+        ask(
+            nodes[0].gate(),
+            &["stop", "all", "--cut", "--reason", "Drill"],
+        );
+        cancelled.load(SeqCst) == 2
     });
 }

@@ -29,6 +29,7 @@ pub use caller::{
     person::base,
 };
 pub use entry::{lines::LineFront, once::call_once};
+pub use exchange::detached::resume_calls;
 pub use reply::body::{ResponseBody, respond};
 pub use request::{
     callers::CallerCache,

@@ -3,7 +3,10 @@
 //! A stream begins with a [`Preface`], to which the other node replies with one byte. Only then does the request follow, as
 //! HTTP/1.1: until then it is certain that nothing was executed.
 
-use crate::{base::clock, lock};
+use crate::{
+    base::{clock, view::View},
+    lock,
+};
 use cluster::handle::{Handle, RelayStream, Relayed};
 use dashmap::DashMap;
 use proto::{
@@ -152,6 +155,11 @@ impl Peers {
     pub fn are_possible(&self) -> bool {
         self.memory.is_none()
             && (self.handle.role() == Role::Client || self.handle.local_addr().is_some())
+    }
+
+    /// Whether a view has all changes that a leader has confirmed to this node.
+    pub(crate) fn is_up_to_date(&self, view: &View) -> bool {
+        view.control >= self.handle.freshness().borrow().version
     }
 
     pub async fn others(&self) -> Vec<NodeId> {

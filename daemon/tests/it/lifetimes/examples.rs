@@ -240,27 +240,78 @@ fn a_revocation_names_the_tasks_that_may_run_on_and_no_others() {
 }
 
 #[test]
-fn after_a_restart_a_task_is_cut_once_its_client_has_asked_for_it_again() {
+fn after_a_restart_a_task_is_cut_once_whether_or_not_its_client_has_asked_for_it_again() {
+    for cut in ["stop server s --cut --reason Drill", "grant delete agent"] {
+        for is_asked_for in [false, true] {
+            let _simulation = Simulation::start();
+            let mut tasks = Tasks::begin(&["slow", "stubborn"]);
+            for _ in 0..2 {
+                pause(std::time::Duration::from_secs(1));
+                tasks.gate = tasks.gate.restart(rustix::process::Signal::TERM);
+            }
+            tasks.client.address = tasks.gate.address;
+            eventually("the grant is served", || {
+                !is_asked_for || tasks.ask("tasks/get", "slow").contains("working")
+            });
+            assert!(tasks.cancelled.lock().unwrap().is_empty());
+            let said = told(&ask_skipping(&tasks.gate, &Vec::from_iter(cut.split(' '))));
+            assert!(
+                said.contains("s/stubborn (1)") && !said.contains("restarted"),
+                "{said}"
+            );
+            let line = &tasks
+                .gate
+                .audit(1, |line| line["end"] == "cut" && line["result"] == "ok")[0];
+            assert!(line["tool"] == "slow" && line["grant"] == "agent", "{line}");
+            assert_eq!(*tasks.cancelled.lock().unwrap(), ["slow"]);
+        }
+    }
+}
+
+#[test]
+fn a_task_is_not_cancelled_at_another_url_and_the_cut_warns_of_that() {
     let _simulation = Simulation::start();
-    let mut tasks = Tasks::begin(&["slow"]);
+    let tasks = Tasks::begin(&["slow"]);
     pause(std::time::Duration::from_secs(1));
-    tasks.gate = tasks.gate.restart(rustix::process::Signal::TERM);
-    tasks.client.address = tasks.gate.address;
+    let (other, cancelled) = server_with_tasks();
+    tasks
+        .gate
+        .rewrite(&config(&json!({ "s": other.entry() }), &json!({}), &[]));
+    let gate = tasks.gate.restart(rustix::process::Signal::TERM);
     eventually("a cut warns of the restart", || {
-        let cut = ["stop", "tool", "s/other", "--cut", "--reason", "Drill"];
-        told(&ask(&tasks.gate, &cut)).contains("was restarted after it had begun tasks")
+        let cut = ["stop", "all", "--cut", "--reason", "Drill"];
+        told(&ask(&gate, &cut)).contains("was restarted after it had begun tasks")
     });
-    eventually("the grant is served", || {
-        tasks.ask("tasks/get", "slow").contains("working")
-    });
-    tasks.ask("tasks/get", "slow");
-    done(
-        &tasks.gate,
-        &["stop", "tool", "s/slow", "--cut", "--reason", "Drill"],
+    assert!(cancelled.lock().unwrap().is_empty());
+}
+
+#[test]
+fn after_a_restart_the_revocation_of_a_group_cancels_only_the_tasks_of_its_people() {
+    use support::setups::sign_in::{client, staff, start};
+    let _simulation = Simulation::beside_processes();
+    let (server, cancelled) = server_with_tasks();
+    let issuer = issuer::Issuer::start();
+    let gate = start(&format!(
+        "auth: {}\nservers: {{ s: {} }}\ngrants: {}\n\
+         policies: {{ open: {{ inline: {{ version: '1', default: allow }} }} }}\n",
+        issuer.auth(),
+        server.entry(),
+        staff("open")
+    ));
+    for name in ["sales", "support"] {
+        let token = issuer.token(json!({ "sub": name, "groups": [name] }));
+        let mut client = client(&gate, "/mcp/s", &token);
+        client.initialize("2025-11-25");
+        client.legacy("tools/call", json!({ "name": name, "task": {} }));
+    }
+    pause(std::time::Duration::from_secs(1));
+    let gate = gate.restart(rustix::process::Signal::TERM);
+    done(&gate, &["grant", "revoke", "--who", "groups=sales"]);
+    assert_eq!(
+        gate.audit(1, |line| line["end"] == "cut")[0]["person"],
+        "sales"
     );
-    let line = &tasks.gate.audit(1, |line| line["end"] == "cut")[0];
-    assert_eq!(line["tool"], "slow");
-    assert_eq!(*tasks.cancelled.lock().unwrap(), ["slow"]);
+    assert_eq!(*cancelled.lock().unwrap(), ["sales"]);
 }
 
 #[test]

@@ -115,6 +115,16 @@ pub struct PersonalGrant {
 }
 
 impl PersonalGrant {
+    /// With a copy that no view of this process has made, and that each therefore judges anew.
+    pub(crate) fn unchecked(person: Arc<Person>, grant: Arc<Grant>) -> Self {
+        Self {
+            person,
+            grant,
+            revision: 0,
+            members: Mutex::default(),
+        }
+    }
+
     /// The copy, if it still holds by this view.
     #[inline]
     pub(super) fn current(&self, view: &View, at_ms: u64) -> Option<&Arc<Grant>> {

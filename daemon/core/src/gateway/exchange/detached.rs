@@ -4,17 +4,24 @@
 //! every node at which a client asks for the state of a task, because the first one may be gone.
 //! The client may fetch the result through any node. So the ledger has the call's tool, for the
 //! record of that request, and it tells those nodes when there is nothing left for them to cancel.
+//! A node also stores each call that it follows, so that another process can resume the watch.
 
+mod resume;
+mod stored;
 mod watch;
+
+pub use resume::resume_calls;
 
 use super::{Decision, Exchange, ExchangeKind};
 use crate::{
-    base::{clock, tasks::spawn_local, view::Stops},
+    base::{clock, permit::Permit, tasks::spawn_local, view::Stops},
     gateway::request::{
+        access::Caller,
         cut::CutWatch,
         error::LocalReply,
         life::{CutCause, Ending},
         record::ConcludedTool,
+        state::SharedState,
         stopped,
     },
     servers::{
@@ -70,6 +77,13 @@ impl TaskRole {
             _ => Self::None,
         }
     }
+}
+
+/// The places of a call among those that are followed of its grant, and of all.
+fn permits(shared: &SharedState, caller: &Caller) -> Option<(Permit, Permit)> {
+    let of_grant = shared.in_flight.detached_of_grants.of(&caller.grant.id);
+    let own = of_grant.try_take(LOCATIONS_OWNER_MAX);
+    own.zip(shared.in_flight.detached.try_take(DETACHED_MAX))
 }
 
 /// The name of a task in the ledger. A session's own process may number its tasks as another does.
@@ -336,14 +350,10 @@ impl Exchange {
         let claims = self.decision.claims();
         if let Some(tool) = &record.tool {
             claims.note_detached(&claim, tool);
-            shared.sessions.note_following();
         } else if matches!(handle, ServerHandle::Request(_)) {
             return;
         }
-        let of_grant = shared.in_flight.detached_of_grants.of(&caller.grant.id);
-        let permits = of_grant
-            .try_take(LOCATIONS_OWNER_MAX)
-            .zip(shared.in_flight.detached.try_take(DETACHED_MAX));
+        let permits = permits(shared, caller);
         let Some(permits) = permits.filter(|_| claim.len() <= CLAIM_BYTES_MAX) else {
             tracing::warn!(target: LOG, request = %record.request, "a cut will not cancel this call: too many run without a request, or its id is too long");
             return;
@@ -362,6 +372,6 @@ impl Exchange {
             claims,
             claim,
         };
-        spawn_local(call.run(until));
+        spawn_local(stored::follow(call, until));
     }
 }

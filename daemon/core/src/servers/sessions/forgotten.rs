@@ -1,7 +1,7 @@
 //! Tells whether a process that is gone has followed tasks, which a cut can then miss.
 //!
-//! Each process that follows calls notes that in the ledger now and then. The notes of all nodes
-//! are kept in a few values, so that those of a node that has left can be found.
+//! Each process that follows calls which it cannot store notes that in the ledger now and then.
+//! The notes of all nodes are kept in a few values, so that those of a former node can be found.
 
 use super::{Claims, Sessions};
 use crate::base::{clock, tasks::spawn};
@@ -67,7 +67,7 @@ fn with_note(value: &[u8], new: Note) -> Vec<u8> {
 }
 
 impl Sessions {
-    /// Notes in the background that this process has begun to follow a call.
+    /// Notes in the background that this process follows a call that no other can resume.
     pub(crate) fn note_following(&self) {
         let note = Note {
             node: self.peers.own().0,
@@ -79,11 +79,25 @@ impl Sessions {
             return;
         }
         noted_ms.store(note.unix_ms, Relaxed);
+        spawn(self.write_note(note));
+    }
+
+    /// Notes that a call which this node has stored cannot be resumed.
+    pub(crate) async fn note_forgotten(&self, node: NodeId) {
+        let note = Note {
+            node: node.0,
+            process: node.0,
+            unix_ms: clock::now().unix_ms,
+        };
+        self.write_note(note).await;
+    }
+
+    fn write_note(&self, note: Note) -> impl Future<Output = Option<()>> + use<> {
         let (claims, key) = self.value_of(note.node);
-        spawn(async move {
+        async move {
             let renewed = |value: &[u8]| Some((with_note(value, note), ()));
             claims.change(key, LIFE_MS, renewed).await
-        });
+        }
     }
 
     /// Whether an earlier process of this node has followed calls that may still run.

@@ -34,6 +34,7 @@ const CANCEL_WAIT: Duration = Duration::from_secs(10);
 const HEAD_START: Duration = Duration::from_millis(200);
 
 /// The id by which the server knows a detached call.
+#[derive(Clone, serde::Serialize, serde::Deserialize)]
 pub(super) enum ServerHandle {
     Task(String),
     /// JSON text.
@@ -60,13 +61,18 @@ pub(super) struct DetachedCall {
 }
 
 impl DetachedCall {
-    pub(super) async fn run(mut self, until: Instant) {
+    /// Asks the ledger for the tool of a task that another process has begun.
+    pub(super) async fn find_tool(&mut self) {
         if self.record.tool.is_none()
             && let Some(tool) = Box::pin(self.claims.detached_tool(&self.claim)).await
         {
             self.registration.name_tool(&tool);
             self.record.tool = Some(tool);
         }
+    }
+
+    /// Returns whether the watch is over. If not, this process is ending.
+    pub(super) async fn run(mut self, until: Instant) -> bool {
         let mut pause = LOOK_PAUSE_FIRST;
         let mut waits_for_cut = true;
         loop {
@@ -81,12 +87,12 @@ impl DetachedCall {
                         pause = LOOK_PAUSE_FIRST / 2;
                     }
                     if Box::pin(self.cut(cause, LOOK_PAUSE_MAX.min(2 * pause))).await {
-                        return;
+                        return true;
                     }
                     // The attempt is repeated after each pause, for as long as the cut is in force.
                     waits_for_cut = false;
                 }
-                Some(_) => return,
+                Some((ending, _)) => return !matches!(ending, Ending::Closed),
             }
             pause = LOOK_PAUSE_MAX.min(2 * pause);
         }
