@@ -1,7 +1,7 @@
 //! One view of all nodes: each reports on itself, and the one that is asked compares them.
 
 use super::{AdminState, ended, fleet, names};
-use crate::{clock, control::CANNOT_START, view::View};
+use crate::{clock, control::unstartable_commands, view::View};
 use proto::admin::{
     control::kind_word,
     nodes::{Fleet, GetNode, NodeReport},
@@ -96,11 +96,7 @@ fn troubles(state: &AdminState, view: Option<&View>) -> Vec<String> {
                 found.why.join("; ")
             )
         }));
-        let stopped = view
-            .warnings
-            .iter()
-            .filter(|warning| warning.contains(CANNOT_START));
-        troubles.extend(stopped.take(TROUBLES_MAX).cloned());
+        troubles.extend(unstartable_commands(&view.servers).take(TROUBLES_MAX));
     }
     troubles
 }

@@ -9,8 +9,12 @@ use crate::{
     view::{Grant, Server, Unresolved, View},
 };
 use proto::{
-    admin::control::{a_kind, kind_word},
+    admin::{
+        control::{a_kind, kind_word},
+        sentences::UNUSABLE_DOCUMENT,
+    },
     control::{Change, Control, Kind, Refusal},
+    doc::Severity,
     grant::without_tokens,
     limit::ledger::Bounds,
 };
@@ -20,7 +24,7 @@ use std::collections::HashSet;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Objection {
     /// The document has errors, each a line with its place.
-    #[error("the document cannot be used:\n{0}")]
+    #[error("{UNUSABLE_DOCUMENT}\n{0}")]
     Unreadable(String),
     /// The name is in this node's files.
     #[error("{0}")]
@@ -34,6 +38,22 @@ pub enum Objection {
     Stopping,
 }
 
+/// A warning or a note about changes that can be made.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct Remark {
+    pub severity: Severity,
+    pub line: String,
+}
+
+impl Remark {
+    pub(super) fn warning(line: String) -> Self {
+        Self {
+            severity: Severity::Warning,
+            line,
+        }
+    }
+}
+
 /// Most documents whose problems are reported at once.
 const REPORTED_MAX: usize = 50;
 
@@ -44,7 +64,7 @@ pub(super) fn check_changes(
     control: &Control,
     active: Option<&View>,
     changes: &[Change],
-) -> Result<Vec<String>, Objection> {
+) -> Result<Vec<Remark>, Objection> {
     let changed: HashSet<(Kind, &str)> = changes.iter().map(|c| (c.kind, &*c.name)).collect();
     let mut pattern_bytes =
         builder.pattern_bytes_beside(|name| changed.contains(&(Kind::Policy, name)));
@@ -117,7 +137,11 @@ pub(super) fn check_changes(
     }
     let remarks = changes
         .iter()
-        .flat_map(|c| builder.remarks(c.kind, &c.name));
+        .flat_map(|c| builder.remarks(c.kind, &c.name))
+        .map(|found| Remark {
+            severity: found.problem.severity,
+            line: found.to_string(),
+        });
     let sets = after
         .access
         .iter()
@@ -136,7 +160,8 @@ pub(super) fn check_changes(
         approvers.extend(after.unlinked_approvers(&document.name, &document.loaded.policy));
     }
     let approvers = approvers.into_iter().map(|why| format!("warning: {why}"));
-    Ok(remarks.chain(unmatched).chain(approvers).collect())
+    let warnings = unmatched.chain(approvers).map(Remark::warning);
+    Ok(remarks.chain(warnings).collect())
 }
 
 /// Why a revocation would match nobody. A stored grant may go on naming an issuer that has been removed.

@@ -27,6 +27,7 @@ mod tests;
 pub mod view_changes;
 mod write;
 
+pub(crate) use builder::unstartable_commands;
 pub use check::Objection;
 pub use manager::{ReloadState, Targets, VIEW_REQUESTS_MAX, ViewManager, ViewRequest};
 pub use write::{WriteError, Writer};

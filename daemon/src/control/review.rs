@@ -3,7 +3,7 @@
 use super::{
     builder::ViewBuilder,
     changes::Configuration,
-    check::check_changes,
+    check::{Remark, check_changes},
     plan::{is_for_people, plan, with_files},
 };
 use crate::{config::Loaded, hash::hash_token};
@@ -18,7 +18,7 @@ use std::collections::BTreeSet;
 pub(crate) fn review(
     files: &Loaded,
     documents: &[Document],
-) -> Result<(Configuration, Vec<String>), String> {
+) -> Result<(Configuration, Vec<Remark>), String> {
     let mut control = Control::default();
     let plan = plan(documents, &control, false, "").map_err(|problems| problems.join("\n"))?;
     let placed = |message: &str| with_files(message, documents, &plan.changes);
@@ -55,10 +55,13 @@ pub(crate) fn review(
         .idle_rules()
         .into_iter()
         .chain(BTreeSet::from_iter(without_policy));
-    let warnings = warnings.map(|why| format!("warning: {why}"));
+    let warnings = warnings.map(|why| Remark::warning(format!("warning: {why}")));
     let remarks = remarks
         .iter()
-        .map(|remark| placed(remark))
+        .map(|remark| Remark {
+            line: placed(&remark.line),
+            ..*remark
+        })
         .chain(warnings)
         .collect();
     Ok((Configuration::new(view.into(), files, control), remarks))

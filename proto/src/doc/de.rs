@@ -12,7 +12,8 @@ mod error;
 mod fabricate;
 
 use super::{
-    Entry, Node, PROBLEMS_MAX, Pos, Problem, Value, any, number_in, pointer_token, spanned, suggest,
+    Entry, Node, PROBLEMS_MAX, Pos, Problem, ProblemKind, Value, any, number_in, pointer_token,
+    spanned, suggest,
 };
 use access::{Fields, Items, Spot};
 use choice::Choice;
@@ -81,16 +82,16 @@ impl Ctx {
         self.skipped.borrow().contains(&address(node))
     }
 
-    fn note(&self, at: Pos, pointer: String, message: String) {
+    fn note(&self, problem: Problem) {
         let mut problems = self.problems.borrow_mut();
         if problems.len() < PROBLEMS_MAX {
-            problems.push(Problem::error(at, pointer, message));
+            problems.push(problem);
         }
     }
 
     fn record_error(&self, error: Error<'_>) {
         let Some(ErrorPlace { node, at, pointer }) = error.place else {
-            return self.note(Pos::default(), String::new(), error.to_string());
+            return self.note(Problem::error(Pos::default(), "", error.to_string()));
         };
         match error.kind {
             Kind::Missing(field) => {
@@ -98,15 +99,15 @@ impl Ctx {
                     self.is_skipped(&entry.value) && suggest(&entry.key, [field]).is_some()
                 };
                 if !node.entries().iter().any(misspelt) {
-                    self.note(at, pointer, format!("`{field}` is missing"));
+                    self.note(Problem::error(at, pointer, format!("`{field}` is missing")));
                 }
                 if self.fabricated.borrow_mut().insert((address(node), field)) {
                     return;
                 }
             }
-            Kind::Other(message) => {
+            Kind::Other(kind, message) => {
                 if !self.has_skipped_parts(node) {
-                    self.note(at, pointer, message);
+                    self.note(Problem::error(at, pointer, message).with_kind(kind));
                 }
             }
             Kind::Silent => {}
@@ -134,9 +135,16 @@ impl Ctx {
         let absent = fields
             .iter()
             .filter(|field| !siblings.iter().any(|entry| entry.key == **field));
-        let message = match suggest(key, absent.copied()) {
-            // In braces a comma ends the value.
-            _ if key.len() == 3 && key.bytes().all(|b| b.is_ascii_digit()) => format!(
+        let meant = suggest(key, absent.copied());
+        // In braces a comma ends the value.
+        let is_rest_of_number = key.len() == 3 && key.bytes().all(|b| b.is_ascii_digit());
+        let kind = if meant.is_some() || is_rest_of_number {
+            ProblemKind::Other
+        } else {
+            ProblemKind::UnknownKey
+        };
+        let message = match meant {
+            _ if is_rest_of_number => format!(
                 "`,{key}` is read as a key of its own: write the number without a separator, or with a decimal point"
             ),
             Some(known) => format!("unknown key `{key}`; did you mean `{known}`?"),
@@ -146,7 +154,8 @@ impl Ctx {
             None if fields.is_empty() => format!("unknown key `{key}`; nothing is known here"),
             None => format!("unknown key `{key}`; known here: {}", fields.join(", ")),
         };
-        self.note(entry.key_at, Path::Key(path, key).pointer(), message);
+        let pointer = Path::Key(path, key).pointer();
+        self.note(Problem::error(entry.key_at, pointer, message).with_kind(kind));
     }
 }
 

@@ -92,6 +92,7 @@ impl Doubts {
                 true => Severity::Error,
                 false => Severity::Warning,
             },
+            kind: super::ProblemKind::Doubt,
             ..Problem::error(*at, "", doubt.message())
         })
     }

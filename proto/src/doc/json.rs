@@ -1,7 +1,7 @@
 //! Reads JSON (RFC 8259) without duplicate keys into [`Node`]s. Comments and trailing commas are allowed.
 
 use super::{
-    Document, Node, Pos, Problem, Value,
+    Document, Node, Pos, Problem, ProblemKind, Value,
     doubt::{Doubter, Style, is_invisible},
     tree::Tree,
 };
@@ -340,6 +340,7 @@ impl Reader<'_> {
         self.error(format!(
             "not valid JSON: expected {expected}, found {found}"
         ))
+        .with_kind(ProblemKind::InvalidJson)
     }
 
     fn error(&self, message: String) -> Problem {

@@ -76,9 +76,29 @@ pub enum Severity {
     Note,
 }
 
+/// The kinds of problem that the program treats differently.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum ProblemKind {
+    InvalidJson,
+    InvalidYaml,
+    /// A key that resembles none of the missing ones, so its mapping makes sense without it.
+    UnknownKey,
+    /// The problem reports a [`Doubt`].
+    Doubt,
+    /// A mask has nothing to search for.
+    EmptyMask,
+    /// Something is wrong with the file or the variable that has a secret.
+    SecretSource,
+    /// This process may not give a command a user of its own.
+    NeedsSameUser,
+    Other,
+}
+
 /// A problem with a part of a document.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Problem {
+    pub kind: ProblemKind,
     pub severity: Severity,
     pub at: Pos,
     /// JSON Pointer (RFC 6901) of the value, `""` for the document.
@@ -91,6 +111,7 @@ impl Problem {
     /// An error at a place.
     pub fn error(at: Pos, pointer: impl Into<String>, message: impl Into<String>) -> Self {
         Self {
+            kind: ProblemKind::Other,
             severity: Severity::Error,
             at,
             pointer: pointer.into(),
@@ -100,6 +121,7 @@ impl Problem {
     /// A warning at a place.
     pub fn warning(at: Pos, pointer: impl Into<String>, message: impl Into<String>) -> Self {
         Self {
+            kind: ProblemKind::Other,
             severity: Severity::Warning,
             at,
             pointer: pointer.into(),
@@ -109,11 +131,16 @@ impl Problem {
     /// A note at a place.
     pub fn note(at: Pos, pointer: impl Into<String>, message: impl Into<String>) -> Self {
         Self {
+            kind: ProblemKind::Other,
             severity: Severity::Note,
             at,
             pointer: pointer.into(),
             message: message.into(),
         }
+    }
+
+    pub fn with_kind(self, kind: ProblemKind) -> Self {
+        Self { kind, ..self }
     }
 }
 

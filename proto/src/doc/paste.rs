@@ -1,6 +1,6 @@
 //! What copying from a page or a chat adds to a document. Every line and column keeps its place.
 
-use super::{Pos, Problem, doubt, yaml};
+use super::{Pos, Problem, ProblemKind, doubt, yaml};
 use std::borrow::Cow;
 
 /// Longest part of a line that a message repeats, characters.
@@ -88,11 +88,18 @@ pub(super) fn explain(text: &str, mut problems: Vec<Problem>) -> Vec<Problem> {
         let own = problem.at.line as usize;
         let mut near = [own, own.saturating_sub(1)].into_iter();
         let odd = near.find_map(|line| Some((line, oddity(lines.get(line.checked_sub(1)?)?)?)));
-        if let Some((line, odd)) = odd.filter(|_| problem.message.starts_with("not valid")) {
+        if let Some((line, odd)) = odd.filter(|_| is_of_syntax(problem)) {
             problem.message = format!("{}; line {line} has {odd}", problem.message);
         }
     }
     problems
+}
+
+fn is_of_syntax(problem: &Problem) -> bool {
+    matches!(
+        problem.kind,
+        ProblemKind::InvalidJson | ProblemKind::InvalidYaml
+    )
 }
 
 fn oddity(line: &str) -> Option<String> {
@@ -115,9 +122,7 @@ fn oddity(line: &str) -> Option<String> {
 
 /// A line that belongs to the page around the document: a fence, a file's name, a comment of JSON, a sentence.
 fn stray_line(text: &str, problems: &[Problem]) -> Option<Problem> {
-    let fault = problems
-        .iter()
-        .find(|p| p.message.starts_with("not valid"))?;
+    let fault = problems.iter().find(|problem| is_of_syntax(problem))?;
     let lines = || {
         (1..)
             .zip(text.lines())
@@ -136,7 +141,7 @@ fn stray_line(text: &str, problems: &[Problem]) -> Option<Problem> {
             format!("`{name}` is a file's name and no part of its text: remove this line");
         return error(line, message);
     }
-    let in_yaml = fault.message.starts_with("not valid YAML");
+    let in_yaml = fault.kind == ProblemKind::InvalidYaml;
     let before = lines().take_while(|(line, _)| *line <= fault.at.line);
     before.into_iter().find_map(|(line, content)| {
         if in_yaml && content.trim_start().starts_with("//") {

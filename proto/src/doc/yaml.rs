@@ -1,7 +1,7 @@
 //! Reads YAML 1.2 into [`Node`]s. Anchors, aliases and merge keys are expanded within bounds.
 
 use super::{
-    Document, Node, Pos, Problem, Value,
+    Document, Node, Pos, Problem, ProblemKind, Value,
     doubt::{Doubter, Style},
     scalar,
     tree::Tree,
@@ -62,7 +62,7 @@ fn scan_error(error: &ScanError) -> Problem {
     if message.contains("expected hexadecimal number") {
         message += r"; a path such as 'C:\Users' needs single quotes";
     }
-    Problem::error(pos(*error.marker()), "", message)
+    Problem::error(pos(*error.marker()), "", message).with_kind(ProblemKind::InvalidYaml)
 }
 
 #[derive(Default)]

@@ -8,7 +8,7 @@ use crate::{
     file,
 };
 use anyhow::Context as _;
-use proto::{control::Kind, policy::dialect};
+use proto::{control::Kind, doc::Severity, policy::dialect};
 use std::{path::Path, sync::Arc};
 
 /// Stands in for the gateway's configuration. Whether its nodes run commands is not the folder's
@@ -54,12 +54,12 @@ pub(super) fn read(
         }
     };
     for remark in remarks {
-        let severity = if remark.contains("warning: ") {
+        let severity = if remark.severity == Severity::Warning {
             "warning"
         } else {
             "note"
         };
-        out.remark(severity, remark);
+        out.remark(severity, remark.line);
     }
     if summarise {
         out.line(format!(

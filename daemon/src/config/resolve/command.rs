@@ -11,7 +11,7 @@ use crate::{
     spawner::privileges,
     view::{DefinedIn, Rlimits, RunAs, StdioTarget},
 };
-use proto::doc::Spanned;
+use proto::doc::{ProblemKind, Spanned};
 use std::{path::Path, time::Duration};
 
 const MEMORY_LEAST: u64 = 16 << 20;
@@ -91,7 +91,9 @@ impl Resolver<'_> {
             (None, None) => RunAs::Own,
         };
         if !privileges::may_change_users() {
-            self.machine_warning(command.at, NEEDS_SAME_USER);
+            self.with_kind(ProblemKind::NeedsSameUser, |this| {
+                this.machine_warning(command.at, NEEDS_SAME_USER);
+            });
         }
         run_as
     }

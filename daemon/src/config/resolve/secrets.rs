@@ -11,7 +11,7 @@ use crate::{
     settings::Secret,
 };
 use proto::{
-    doc::{self, Pos, Spanned},
+    doc::{self, Pos, ProblemKind, Spanned},
     limit::HashKey,
 };
 use std::{path::Path, sync::OnceLock};
@@ -142,8 +142,12 @@ impl Resolver<'_> {
                 stand_in(source)
             }
             (None, None, Some(sealed)) => self.unsealed(sealed, at)?,
-            (Some(file), None, None) => self.secret_file(file, at)?,
-            (None, Some(name), None) => self.variable(name, at)?,
+            (Some(file), None, None) => {
+                self.with_kind(ProblemKind::SecretSource, |this| this.secret_file(file, at))?
+            }
+            (None, Some(name), None) => {
+                self.with_kind(ProblemKind::SecretSource, |this| this.variable(name, at))?
+            }
             _ => {
                 self.error(at, "give exactly one of `file` and `env`");
                 return None;

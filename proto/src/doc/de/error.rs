@@ -1,6 +1,6 @@
 //! The deserializer's error: a message for people, and its position.
 
-use super::{Node, Path, Pos, suggest};
+use super::{Node, Path, Pos, ProblemKind, suggest};
 use serde::de::{self, Expected, Unexpected};
 use std::fmt;
 
@@ -14,7 +14,7 @@ pub(super) struct Error<'a> {
 pub(super) enum Kind {
     /// A mapping lacks this key.
     Missing(&'static str),
-    Other(String),
+    Other(ProblemKind, String),
     /// It follows from a problem that was already reported.
     Silent,
 }
@@ -29,7 +29,7 @@ pub(super) struct ErrorPlace<'a> {
 impl<'a> Error<'a> {
     pub(super) fn other(message: String) -> Self {
         Self {
-            kind: Kind::Other(message),
+            kind: Kind::Other(ProblemKind::Other, message),
             place: None,
         }
     }
@@ -60,7 +60,7 @@ impl fmt::Display for Error<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.kind {
             Kind::Missing(field) => write!(f, "`{field}` is missing"),
-            Kind::Other(message) => f.write_str(message),
+            Kind::Other(_, message) => f.write_str(message),
             Kind::Silent => f.write_str("this cannot be read"),
         }
     }
@@ -108,10 +108,11 @@ impl de::Error for Error<'_> {
         } else {
             field
         };
-        Self::other(format!(
-            "unknown key `{field}`; known here: {}",
-            expected.join(", ")
-        ))
+        let message = format!("unknown key `{field}`; known here: {}", expected.join(", "));
+        Self {
+            kind: Kind::Other(ProblemKind::UnknownKey, message),
+            place: None,
+        }
     }
 
     fn missing_field(field: &'static str) -> Self {

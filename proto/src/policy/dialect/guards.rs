@@ -2,7 +2,7 @@
 
 use super::{Diagnostics, below, condition, idle_rules};
 use crate::{
-    doc::{Any, Entries, OneOrMany, Spanned},
+    doc::{Any, Entries, OneOrMany, Problem, ProblemKind, Spanned},
     marks::{MARKS_MAX, is_mark_name},
     mask::{DataKind, Mask, MaskAction, MaskSide, NamedPattern},
     names::Glob,
@@ -24,7 +24,7 @@ const GLOB_BYTES_MAX: usize = 256;
 /// The range of `result_max`, bytes. The least leaves room for the sentence that ends a result that was cut.
 const RESULT_BYTES: std::ops::RangeInclusive<u64> = 1 << 10..=1 << 30;
 
-pub(super) const FINDS_NOTHING: &str =
+const FINDS_NOTHING: &str =
     "this mask finds nothing: give it `find`, `fields` or `patterns`, such as `find: [secrets]`";
 
 /// One name or a list of them.
@@ -204,7 +204,8 @@ fn mask(
         && read.patterns.is_none()
         && read.find.as_ref().is_none_or(|kinds| kinds.0.is_empty())
     {
-        diagnostics.error(at, pointer, FINDS_NOTHING);
+        let problem = Problem::error(at, pointer, FINDS_NOTHING).with_kind(ProblemKind::EmptyMask);
+        diagnostics.problems.push(problem);
     }
     let mut find = read.find.map(|kinds| kinds.0).unwrap_or_default();
     find.sort_unstable();

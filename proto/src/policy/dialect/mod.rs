@@ -31,7 +31,7 @@ use super::{
     pattern::Patterns,
     validate,
 };
-use crate::doc::{self, Doubts, Node, PROBLEMS_MAX, Pos, Problem, Severity, Value};
+use crate::doc::{self, Doubts, Node, PROBLEMS_MAX, Pos, Problem, ProblemKind, Severity, Value};
 use std::collections::HashSet;
 
 /// A document that was read.
@@ -118,7 +118,6 @@ fn load_document(mut node: Node, doubts: &Doubts, faults: Faults) -> Result<Load
                        `tollgate policy draft` print one";
         return Err(vec![Problem::error(node.at, "", message)]);
     }
-    let settled = |problems| settled(problems, doubts);
     spelling::keys(&mut node);
     let (mut diagnostics, mut spelled) = (Diagnostics::default(), Diagnostics::default());
     let dialect = detect::dialect(&node, &mut diagnostics);
@@ -212,7 +211,7 @@ fn all_problems(
         // A mask whose only kind is misspelt has been left without any.
         let is_inside =
             |known: &Problem| known.pointer.starts_with(&format!("{}/", problem.pointer));
-        if problem.message != guards::FINDS_NOTHING || !problems.iter().any(is_inside) {
+        if problem.kind != ProblemKind::EmptyMask || !problems.iter().any(is_inside) {
             problems.push(problem);
         }
     }
@@ -250,13 +249,10 @@ fn with_remarks(policy: &ir::Policy, diagnostics: Diagnostics) -> Vec<Problem> {
 }
 
 /// In document order, with at most [`PROBLEMS_MAX`] errors. A value with a pasted character is reported once.
-fn settled(mut problems: Vec<Problem>, doubts: &Doubts) -> Vec<Problem> {
+fn settled(mut problems: Vec<Problem>) -> Vec<Problem> {
     problems.sort_by_key(|problem| (problem.at, problem.severity));
     problems.dedup_by(|next, first| {
-        let is_explained = is_error(first)
-            && doubts
-                .at(first.at)
-                .is_some_and(|doubt| doubt.message() == first.message);
+        let is_explained = is_error(first) && first.kind == ProblemKind::Doubt;
         first == next || (is_explained && first.at == next.at && first.pointer == next.pointer)
     });
     let mut errors = 0;

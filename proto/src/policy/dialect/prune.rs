@@ -1,7 +1,7 @@
 //! Removes the errors from a document, so that the rest can be checked in the same run.
 
 use super::Dialect;
-use crate::doc::{Entry, Node, Problem, Value, pointer_token};
+use crate::doc::{Entry, Node, Problem, ProblemKind, Value, pointer_token};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A document without the values that problems point at.
@@ -20,8 +20,7 @@ impl Pruned {
         let mut lost = BTreeSet::new();
         for problem in problems {
             // The right key is missing, so its whole parent must go.
-            let unknown_key = problem.message.starts_with("unknown key")
-                && !problem.message.contains("did you mean");
+            let unknown_key = problem.kind == ProblemKind::UnknownKey;
             lost.insert(pruned.scope(node, &problem.pointer, unknown_key));
         }
         // From the last to the first, so that earlier indices remain valid.

@@ -6,7 +6,7 @@ use super::{
     Diagnostics, Dialect, below, limit,
     pasted::{GUARDS, OF_DOCUMENTS},
 };
-use crate::doc::{Cause, Doubts, Entry, Node, Pos, Value, number_in};
+use crate::doc::{Cause, Doubts, Entry, Node, Pos, Problem, ProblemKind, Value, number_in};
 
 /// Keys whose values are text for people: any character may be in them.
 const PROSE: [&str; 6] = [
@@ -245,17 +245,20 @@ impl Speller<'_> {
         let Some(doubt) = self.doubts.at(at) else {
             return;
         };
-        match (doubt.cause, doubt.strong) {
+        let problem = match (doubt.cause, doubt.strong) {
             // Elsewhere the type or the name says more.
-            (Cause::Grouped | Cause::Comma | Cause::Folded, false) if key != "value" => {}
+            (Cause::Grouped | Cause::Comma | Cause::Folded, false) if key != "value" => return,
             // These may mean what they say, and earlier releases have loaded them.
             (Cause::Point | Cause::InvisibleInQuotes(_), _)
                 if key == "value" || doubt.cause == Cause::Point =>
             {
-                self.diagnostics.warning(at, pointer, doubt.message());
+                Problem::warning(at, pointer, doubt.message())
             }
-            (_, true) => self.diagnostics.error(at, pointer, doubt.message()),
-            (_, false) => self.diagnostics.warning(at, pointer, doubt.message()),
-        }
+            (_, true) => Problem::error(at, pointer, doubt.message()),
+            (_, false) => Problem::warning(at, pointer, doubt.message()),
+        };
+        self.diagnostics
+            .problems
+            .push(problem.with_kind(ProblemKind::Doubt));
     }
 }

@@ -9,7 +9,7 @@ use crate::{
         validate,
     },
 };
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 const REASON: &str = "A rule of the policy for this tool has an error, so every call is denied";
 
@@ -23,6 +23,8 @@ pub(super) fn denying(mut policy: Policy, base: &str, problems: &[Problem]) -> O
     let mut errors: Vec<&Problem> = problems.iter().collect();
     errors.retain(|problem| problem.severity == Severity::Error);
     errors.dedup_by_key(|problem| &problem.pointer);
+    // The denial names the first fault of its tool. `None` stands for the rules of all tools.
+    let mut denied = HashSet::new();
     for problem in errors {
         let place = SourceLocation::new(problem.at, problem.pointer.as_str());
         let tokens: Vec<&str> = problem.pointer.split('/').collect();
@@ -42,7 +44,9 @@ pub(super) fn denying(mut policy: Policy, base: &str, problems: &[Problem]) -> O
         }
         let faulty_name = match (index.and_then(|i| policy.tools.get_mut(*i)), &*tokens) {
             (Some(tool), _) => {
-                deny(&mut tool.steps, &place);
+                if denied.insert(index) {
+                    deny(&mut tool.steps, &place);
+                }
                 (tokens.len() == depth).then(|| tool.name.clone())
             }
             (None, ["", "hide", index]) => {
@@ -58,7 +62,9 @@ pub(super) fn denying(mut policy: Policy, base: &str, problems: &[Problem]) -> O
             (None, ["", first, ..])
                 if *first == "all_tools" || tool.as_ref() == Some(&every_tool) =>
             {
-                deny(&mut policy.all, &place);
+                if denied.insert(None) {
+                    deny(&mut policy.all, &place);
+                }
                 None
             }
             (None, _) => return None,
@@ -74,12 +80,6 @@ pub(super) fn denying(mut policy: Policy, base: &str, problems: &[Problem]) -> O
 
 /// The limits stay, because rules of other tools may read their counters.
 fn deny(steps: &mut Vec<Step>, place: &SourceLocation) {
-    if steps
-        .first()
-        .is_some_and(|step| step.message.as_deref() == Some(REASON))
-    {
-        return;
-    }
     steps.retain(|step| step.what.limit().is_some());
     let step = Step {
         place: place.clone(),
