@@ -47,17 +47,16 @@ pub(super) async fn compare(
     let work = move || {
         let has_old = old.is_some();
         let [old, new] = [old, new].map(|text| read(&text?));
-        let mut allowing_more = Vec::new();
-        let mut differences: Vec<String> = match (&old, &new) {
-            (Some((old, _)), Some((new, _))) => {
-                let changes = report::compare(old, new);
-                let wider = changes.iter().filter(|change| change.allows_more());
-                allowing_more.extend(wider.take(DIFFERENCES_MAX).map(ToString::to_string));
-                changes.iter().map(ToString::to_string).collect()
-            }
-            (None, _) if has_old => vec!["the document before it cannot be read".to_owned()],
+        let changes = match (&old, &new) {
+            (Some((old, _)), Some((new, _))) => report::compare(old, new),
             _ => Vec::new(),
         };
+        let told = changes.iter().take(DIFFERENCES_MAX);
+        let wider = told.clone().filter(|change| change.allows_more());
+        let mut differences = Vec::from_iter(changes.iter().map(ToString::to_string));
+        if has_old && old.is_none() {
+            differences.push("the document before it cannot be read".to_owned());
+        }
         if differences.len() > DIFFERENCES_MAX {
             let more = differences.split_off(DIFFERENCES_MAX).len();
             differences.push(format!("and {more} more"));
@@ -75,7 +74,8 @@ pub(super) async fn compare(
             old_revision,
             new_revision: new_revision.unwrap_or_default(),
             differences,
-            allowing_more,
+            allowing_more: wider.map(ToString::to_string).collect(),
+            changes: told.map(Into::into).collect(),
             grants: (grants.iter().take(GRANTS_MAX))
                 .map(ToString::to_string)
                 .collect(),

@@ -21,6 +21,9 @@ pub struct Compared {
     /// Those of the differences that may allow more.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub allowing_more: Vec<String>,
+    /// The parts of each difference, in the same order.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub changes: Vec<crate::policy::report::PolicyChange>,
     /// The first grants that have the policy.
     pub grants: Vec<String>,
     pub grants_total: usize,

@@ -159,7 +159,7 @@ pub struct Guards {
 }
 
 /// The arguments that the audit trail keeps.
-#[derive(Clone, Debug, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum AuditedArguments {
     All,

@@ -2,6 +2,7 @@
 //!
 //! Each report is structured data that can also be written as text.
 
+mod change;
 mod compare;
 mod dispatchers;
 mod guards;
@@ -9,6 +10,7 @@ pub(crate) mod one_call;
 mod risks;
 mod schemas;
 
+pub use change::{PolicyChange, PolicyPart};
 pub use compare::{Change, CounterChange, compare};
 pub use dispatchers::{Dispatcher, bypassed_rules};
 pub use guards::sentences as guard_sentences;

@@ -18,9 +18,14 @@ use proto::{
     admin::{
         control::Put,
         policies::{ComparePolicy, Compared},
+        sentences::problem_line,
     },
     control::{Kind, NAME_BYTES_MAX},
-    policy,
+    doc::Severity,
+    policy::{
+        self,
+        report::{PolicyChange, PolicyPart},
+    },
 };
 
 /// Most differences in meaning, and most warnings, that are listed.
@@ -105,8 +110,7 @@ pub(super) async fn answer(
     {
         let text = state.text.clone();
         let changes = aside(move || restrictions(&text)).await?;
-        let wider = changes.iter().filter(|change| change.allows_more());
-        compared.allowing_more = wider.map(ToString::to_string).collect();
+        compared.changes = changes.iter().map(Into::into).collect();
         compared.differences = changes.iter().map(ToString::to_string).collect();
     }
     let (old, new) = (around.saved_text().to_owned(), state.text.clone());
@@ -114,7 +118,7 @@ pub(super) async fn answer(
     let difference = aside(move || diff::show(&old, &new)).await?;
     let remarks = compared.iter().flat_map(|compared| &compared.remarks);
     let warnings =
-        remarks.filter(|remark| remark.starts_with("warning: ") || remark.contains(": warning: "));
+        remarks.filter(|remark| matches!(problem_line(remark), Some((Severity::Warning, _))));
     let body = html! {
         form.stack #review method="post" action=(page::action(visit, &state)) data-in-place data-unsaved[!is_same] {
             (page::carried(visit, &state))
@@ -199,6 +203,22 @@ async fn catch_up(visit: &Visit, state: &mut State, around: &Surroundings) -> Ma
     )
 }
 
+fn change_row(change: &PolicyChange) -> Markup {
+    let limited = tool_of(&change.name).filter(|_| change.part == PolicyPart::Limit);
+    let subject = match &limited {
+        Some(tool) => tool.clone(),
+        None if change.part == PolicyPart::Tool => change.name.clone(),
+        None => change.subject(),
+    };
+    html! {
+        code { (ui::text(&subject)) } " " span {
+            @if change.allows_more { (ui::badge(Tone::Warn, "allows more")) " " }
+            @if limited.is_some() { span.badge.accent { "limit" } " " }
+            (ui::message(&change.what))
+        }
+    }
+}
+
 /// What would be decided otherwise, and for whom.
 pub(super) fn meaning(visit: &Visit, compared: &Compared) -> Markup {
     let differences = &compared.differences;
@@ -211,18 +231,9 @@ pub(super) fn meaning(visit: &Visit, compared: &Compared) -> Markup {
         } @else {
             @if compared.old_revision.is_none() { p.pad.muted { "This is a new policy. It differs in these points from one that allows every call." } }
             ul.differences {
-                @for difference in differences.iter().take(DIFFERENCES_MAX) {
-                    li { @match difference.split_once(": ") {
-                        Some((subject, what)) => {
-                                @let allows_more = compared.allowing_more.contains(difference);
-                                @let what = if allows_more { what.trim_start_matches("allows more: ") } else { what };
-                                @let mark = html! { @if allows_more { (ui::badge(Tone::Warn, "allows more")) " " } };
-                            @if let Some(tool) = subject.strip_prefix("limit ").and_then(tool_of) {
-                                code { (ui::text(&tool)) } " " span { (mark) span.badge.accent { "limit" } " " (ui::message(what)) }
-                            } @else {
-                                code { (ui::text(subject.strip_prefix("tool ").unwrap_or(subject))) } " " span { (mark) (ui::message(what)) }
-                            }
-                        }
+                @for (index, difference) in differences.iter().take(DIFFERENCES_MAX).enumerate() {
+                    li { @match compared.changes.get(index) {
+                        Some(change) => { (change_row(change)) }
                         None => { span { (ui::message(difference)) } }
                     } }
                 }

@@ -1,6 +1,6 @@
 //! What changes when one policy replaces another.
 
-use super::Loaded;
+use super::{Loaded, PolicyChange, PolicyPart};
 use crate::names::Names;
 use crate::policy::ir::{self, Limit, Step, TargetKind};
 use crate::{
@@ -173,17 +173,19 @@ fn entries(old: &ir::Policy, new: &ir::Policy, everywhere: &ir::Guards) -> Vec<C
 
 impl fmt::Display for Change {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let more = if self.allows_more() {
-            "allows more: "
-        } else {
-            ""
-        };
-        match self {
-            Change::Policy { name, what, .. } => write!(f, "{name}: {more}{what}"),
-            Change::Tool { tool, what, .. } => write!(f, "tool {tool}: {more}{what}"),
+        let change = PolicyChange::from(self);
+        write!(f, "{}: {}", change.subject(), change.outcome())
+    }
+}
+
+impl From<&Change> for PolicyChange {
+    fn from(change: &Change) -> Self {
+        let (part, name, what) = match change {
+            Change::Policy { name, what, .. } => (PolicyPart::Setting, *name, what.clone()),
+            Change::Tool { tool, what, .. } => (PolicyPart::Tool, tool.as_str(), what.clone()),
             Change::Item {
                 kind, name, what, ..
-            } => write!(f, "{} {name}: {more}{what}", kind.noun()),
+            } => ((*kind).into(), name.as_str(), what.clone()),
             Change::Limit {
                 rule,
                 counter,
@@ -195,8 +197,18 @@ impl fmt::Display for Change {
                     CounterChange::StartsOver => "its counter starts at zero",
                     CounterChange::Ends => "its counter ends",
                 };
-                write!(f, "limit {rule}: {more}{what}; {counter}")
+                (
+                    PolicyPart::Limit,
+                    rule.as_str(),
+                    format!("{what}; {counter}"),
+                )
             }
+        };
+        Self {
+            part,
+            name: name.to_owned(),
+            what,
+            allows_more: change.allows_more(),
         }
     }
 }

@@ -98,9 +98,17 @@ impl Guard<'_> {
                     && has_all(&new.fields, &old.fields)
                     && has_all(&new.patterns, &old.patterns)
                     && has_all(&old.except, &new.except)
+                    && has_all(&old.except_fields, &new.except_fields)
             }
             (Self::ResultMax(new), Self::ResultMax(old)) => new <= old,
-            (new, old) => new.sentence() == old.sentence(),
+            (Self::Mark(new), Self::Mark(old)) | (Self::Decider(new), Self::Decider(old)) => {
+                new == old
+            }
+            (Self::Set(new_path, new), Self::Set(old_path, old)) => {
+                new_path == old_path && new == old
+            }
+            (Self::Audit(new), Self::Audit(old)) => new == old,
+            (_, _) => false,
         }
     }
 }
@@ -171,7 +179,7 @@ pub(super) fn compare(
     let [before, after] =
         [old, new].map(|policy| std::collections::BTreeMap::from_iter(entries(policy)));
     let has = |all: Option<&&Guards>, guard: Guard<'_>| {
-        all.is_some_and(|all| each(all).any(|(_, own)| own.sentence() == guard.sentence()))
+        all.is_some_and(|all| each(all).any(|(_, own)| own.covers(guard) && guard.covers(own)))
     };
     let listed = Names::new(new.tools.iter().map(|entry| (&*entry.name, &entry.guards)));
     for (name, guards) in &before {

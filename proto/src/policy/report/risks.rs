@@ -1,6 +1,7 @@
 //! What changes in the declared risks between two policies, and between two baselines.
 
 use super::{
+    PolicyChange,
     compare::{self, Change},
     guards,
 };
@@ -122,7 +123,12 @@ pub fn baseline_changes(old: &Baseline, new: &Baseline) -> Vec<BaselineChange> {
     });
     let of_rules = compare::of_policies(&before, &after).into_iter();
     let mut changes = Vec::from_iter(of_rules.map(|change| BaselineChange {
-        sentence: change.to_string().replace("tool *: ", ""),
+        // A baseline has no rules for single tools, so "tool *" would say nothing.
+        sentence: if matches!(change, Change::Tool { .. }) {
+            PolicyChange::from(&change).outcome()
+        } else {
+            change.to_string()
+        },
         allows_more: change.allows_more(),
     }));
     for (exceptions, verb, allows_more) in [
