@@ -30,7 +30,7 @@ static LISTS: RwLock<BTreeMap<u64, Vec<Arc<KnownList>>>> = RwLock::new(BTreeMap:
 static BYTES: AtomicUsize = AtomicUsize::new(0);
 static NEXT_ID: AtomicU64 = AtomicU64::new(0);
 
-type Derived = (Box<str>, Arc<dyn Any + Send + Sync>);
+type Derived = (Box<dyn Any + Send + Sync>, Arc<dyn Any + Send + Sync>);
 
 /// The bounds within which a list was accepted: the depth that was left, and the keys of an object.
 pub(super) type Room = (usize, usize);
@@ -94,18 +94,29 @@ impl KnownList {
         key: &str,
         derive: impl FnOnce() -> T,
     ) -> Arc<T> {
+        Self::derived_by(array, Box::<str>::from(key), derive)
+    }
+
+    /// Like [`Self::derived`], with a key of any type.
+    pub fn derived_by<K: Any + PartialEq + Send + Sync, T: Any + Send + Sync>(
+        array: &[u8],
+        key: K,
+        derive: impl FnOnce() -> T,
+    ) -> Arc<T> {
         let Some(list) = Self::of(array) else {
             return derive().into();
         };
         let all = || list.derived.lock().unwrap_or_else(PoisonError::into_inner);
-        let known = (all().iter().filter(|(own, _)| **own == *key))
-            .find_map(|(_, value)| value.clone().downcast().ok());
+        let known = (all()
+            .iter()
+            .filter(|(own, _)| own.downcast_ref() == Some(&key)))
+        .find_map(|(_, value)| value.clone().downcast().ok());
         known.unwrap_or_else(|| {
             let value = Arc::new(derive());
             count(array.len() * DERIVED_WEIGHT);
             let mut all = all();
             all.truncate(DERIVED_MAX - 1);
-            all.insert(0, (key.into(), value.clone()));
+            all.insert(0, (Box::new(key), value.clone()));
             value
         })
     }

@@ -43,9 +43,33 @@ pub enum Answer {
     Deny(Option<String>),
 }
 
-/// Answers that may be used again, by the hash of the decider and the question.
+/// Answers that may be used again.
 #[derive(Debug, Default)]
-pub struct AnswerCache(DashMap<[u8; 32], (Answer, Instant)>);
+pub struct AnswerCache(DashMap<AnswerKey, (Answer, Instant)>);
+
+/// Who was asked what. Long and secret parts are kept as their SHA-256.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+struct AnswerKey {
+    url: [u8; 32],
+    headers: [u8; 32],
+    question: [u8; 32],
+    life: std::time::Duration,
+}
+
+impl AnswerKey {
+    fn new(decider: &Decider, question: &[u8]) -> Self {
+        let mut headers = Vec::new();
+        for (name, value) in &decider.target.headers {
+            headers.extend([name.as_str().as_bytes(), b":", value.as_bytes(), b"\n"]);
+        }
+        Self {
+            url: sha256(decider.target.url.to_string().as_bytes()),
+            headers: sha256(&headers.concat()),
+            question: sha256(question),
+            life: decider.cache,
+        }
+    }
+}
 
 /// The deciders whose last question on this node got no answer: by name, with the reason and the
 /// time of the first failure.
@@ -113,21 +137,7 @@ impl AnswerCache {
     ) -> Result<Answer, String> {
         let now = clock::tokio_instant();
         let question = in_words_of(decider, question);
-        let asked = || {
-            format!(
-                "{} {:?} {:?}",
-                decider.target.url,
-                decider.cache,
-                decider
-                    .target
-                    .headers
-                    .iter()
-                    .map(|(name, value)| (name, value.as_bytes()))
-                    .collect::<Vec<_>>()
-            )
-        };
-        let key =
-            (!decider.cache.is_zero()).then(|| sha256(&[asked().as_bytes(), &question].concat()));
+        let key = (!decider.cache.is_zero()).then(|| AnswerKey::new(decider, &question));
         if let Some(kept) = key
             .and_then(|key| self.0.get(&key))
             .filter(|kept| now < kept.1)

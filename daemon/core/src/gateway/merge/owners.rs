@@ -3,7 +3,7 @@
 use super::members::Members;
 use crate::{
     base::view::Binding,
-    servers::catalog::{ListEntry, ListKind, may_be_shortened},
+    servers::catalog::{ListEntry, ListKind, NameKey, may_be_shortened},
 };
 use futures_util::future::join_all;
 use std::collections::{HashMap, HashSet};
@@ -27,7 +27,7 @@ pub struct Name<'m, 'a> {
     shown: &'m str,
     /// In the ledger, and on this node.
     claim: String,
-    key: String,
+    key: NameKey,
 }
 
 impl<'m, 'a> Name<'m, 'a> {
@@ -37,7 +37,12 @@ impl<'m, 'a> Name<'m, 'a> {
             members,
             kind,
             shown,
-            key: format!("{} {} {claim}", caller.grant.id, caller.endpoint),
+            key: NameKey {
+                caller: Box::from(&*caller.grant.id),
+                endpoint: caller.endpoint.clone(),
+                kind,
+                shown: shown.into(),
+            },
             claim,
         }
     }

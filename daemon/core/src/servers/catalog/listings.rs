@@ -66,9 +66,17 @@ pub struct Listings {
     /// By server and method: the server as it was configured, and the time from which it counts as hanging unless it answers.
     unanswered: DashMap<(ServerName, &'static str), (Arc<Server>, Instant)>,
     turns: DashMap<Arc<str>, Arc<Semaphore>>,
-    warned: DashMap<String, Instant>,
+    warned: DashMap<WarningKey, Instant>,
     pub names: NameOwners,
     pub reusable: ReusableLists,
+}
+
+/// A warning that was logged. Its text may be long, so only a fingerprint is kept.
+#[derive(PartialEq, Eq, Hash)]
+struct WarningKey {
+    server: Box<str>,
+    method: Box<str>,
+    fingerprint: String,
 }
 
 impl Listings {
@@ -183,7 +191,11 @@ impl Listings {
     /// Logs what a list lacks, unless that was logged lately.
     pub fn warn(&self, server: &str, method: &str, why: &str) {
         if self.warned.len() < WARNINGS_MAX {
-            let key = fingerprint(&format!("{server} {method} {why}"));
+            let key = WarningKey {
+                server: server.into(),
+                method: method.into(),
+                fingerprint: fingerprint(why),
+            };
             self.warned.entry(key).or_insert_with(|| {
                 tracing::warn!(
                     target: LOG,

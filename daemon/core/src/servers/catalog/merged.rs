@@ -213,6 +213,15 @@ struct PageEntry {
     entry: Result<Arc<ListEntry>, String>,
 }
 
+/// All that the entries of a page depend on beside its bytes.
+#[derive(PartialEq)]
+struct PageKey {
+    kind: ListKind,
+    prefix: Box<str>,
+    has_tasks: bool,
+    scan: proto::scan::Bounds,
+}
+
 impl PageEntry {
     fn read(
         json: &[u8],
@@ -299,7 +308,13 @@ impl Listing {
         let array = page.get(kind.key()).unwrap_or_default();
         let form = (kind, prefix, has_tasks);
         let scan = bounds.scan();
-        let entries = KnownList::derived(array, &format!("{form:?} {scan:?}"), || {
+        let key = PageKey {
+            kind,
+            prefix: prefix.into(),
+            has_tasks,
+            scan,
+        };
+        let entries = KnownList::derived_by(array, key, || {
             let entries = Value::new(array).elements();
             Vec::from_iter(entries.map(|entry| PageEntry::read(entry.raw(), form, &scan)))
         });

@@ -34,6 +34,7 @@ pub use enforced::{GuessedTools, pinned_tools};
 pub use list::{Lister, ToolDefinition};
 pub use listings::{FetchedList, LIST_WAIT, Listings};
 pub use merged::{Instructions, ListEntry, ListKind, Listing, may_be_shortened, shown_name};
+pub use names::NameKey;
 pub use page::{Definition, mildest_ratings};
 pub use rank::ranked;
 pub use reader::{ListConnection, ListReader, ReaderKey};

@@ -1,6 +1,7 @@
 //! Which server had a name first, where names have no prefix. The ledger has the names that were called; this node also
 //! remembers those that it has only listed.
 
+use super::ListKind;
 use crate::base::clock;
 use dashmap::DashMap;
 use proto::id::ServerName;
@@ -19,13 +20,21 @@ struct Owner {
     confirmed: Option<Instant>,
 }
 
-/// By a key of the grant, the endpoint and the name.
+/// A name as one caller sees it at one endpoint.
+#[derive(PartialEq, Eq, Hash)]
+pub struct NameKey {
+    pub caller: Box<str>,
+    pub endpoint: ServerName,
+    pub kind: ListKind,
+    pub shown: Box<str>,
+}
+
 #[derive(Default)]
-pub struct NameOwners(DashMap<String, Owner>);
+pub struct NameOwners(DashMap<NameKey, Owner>);
 
 impl NameOwners {
     /// The server, and whether the ledger has agreed lately.
-    pub fn get(&self, key: &str) -> Option<(ServerName, bool)> {
+    pub fn get(&self, key: &NameKey) -> Option<(ServerName, bool)> {
         let owner = self.0.get(key)?;
         let is_confirmed = owner
             .confirmed
@@ -33,7 +42,7 @@ impl NameOwners {
         Some((owner.server.clone(), is_confirmed))
     }
 
-    pub fn set(&self, key: String, server: &ServerName, is_confirmed: bool) {
+    pub fn set(&self, key: NameKey, server: &ServerName, is_confirmed: bool) {
         let now = clock::instant();
         let before = self
             .0

@@ -60,7 +60,7 @@ impl Page {
     /// Reads the result of a list, which has passed the scanner.
     pub fn of(kind: DefinitionKind, result: Value<'_>) -> Arc<Self> {
         let array = result.get(kind.key()).unwrap_or(Value::new(b"[]"));
-        KnownList::derived(array.raw(), "page", || Self::read(array))
+        KnownList::derived_by(array.raw(), (), || Self::read(array))
     }
 
     fn read(array: Value<'_>) -> Self {
