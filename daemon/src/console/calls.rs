@@ -4,7 +4,7 @@ use super::{
     reasons,
     ui::{self, Tone},
 };
-use crate::audit::read::rule_summary;
+use crate::audit::read::{posture_clause, rule_summary};
 use maud::Markup;
 use proto::{admin::trail::AuditLine, held};
 use serde_json::{Map, Value};
@@ -74,9 +74,8 @@ pub(super) fn subject(line: &AuditLine) -> &str {
 pub(super) fn arguments(line: &AuditLine) -> String {
     let json = other(line, "arguments").unwrap_or_default();
     let shorter = other(line, "project").and_then(|project| below_project(json, project));
-    let summary = held::summary(shorter.as_deref().unwrap_or(json), ARGUMENT_COLUMNS);
     // Nobody decides by a row, and it opens to all arguments, so a quiet mark is enough.
-    summary.replace(" [incomplete]", " …")
+    held::summary_with_mark(shorter.as_deref().unwrap_or(json), ARGUMENT_COLUMNS, " …")
 }
 
 fn below_project(json: &str, project: &str) -> Option<String> {
@@ -105,8 +104,9 @@ pub(super) fn why(line: &AuditLine) -> String {
         },
         (None, _) => other(line, "detail").unwrap_or_default().to_owned(),
     };
-    match rule_summary(&line.rest, line.decision.as_deref()) {
-        Some(effects) if effects.starts_with("because ") => {
+    let decision = line.decision.as_deref();
+    match rule_summary(&line.rest, decision) {
+        Some(effects) if !is_allowed && posture_clause(&line.rest, decision).is_some() => {
             format!("{}, {effects}.", why.trim_end_matches('.'))
         }
         Some(effects) => format!("{why} {effects}").trim().to_owned(),

@@ -193,6 +193,7 @@ impl HeldCall {
                     by: question.by.to_vec(),
                     needs: question.needs,
                 }),
+                prompt: bounded(&question.prompt),
                 life_ms: question.expires_ms,
                 doubt: None,
                 advice: None,

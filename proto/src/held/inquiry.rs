@@ -36,6 +36,8 @@ pub struct Inquiry {
     /// Of the call and the meaning of its rule.
     pub fingerprint: Fingerprint,
     pub question: Arc<Question>,
+    /// The question's message as a client's form shows it.
+    pub prompt: String,
     pub life_ms: u64,
     pub terms: Terms,
     /// Its rule has `self: false`.
@@ -71,16 +73,12 @@ impl Inquiry {
     /// The call comes first, and may take all the lines that a client is sure to show.
     fn text(&self) -> String {
         let Question {
-            message,
-            tool,
-            arguments,
-            ..
+            tool, arguments, ..
         } = &*self.question;
         let arguments = self.whole_arguments.as_deref().unwrap_or(arguments);
         let Summary { line, is_complete } =
             Summary::on_lines(tool, arguments, SHOWN_LINES, LINE_COLUMNS);
-        // The form itself says that a person is needed, and the reason needs the room.
-        let why = message.replacen("This call needs a person's approval", "Tollgate asks", 1);
+        let why = &self.prompt;
         if is_complete {
             return format!("{line}\n{why}");
         }

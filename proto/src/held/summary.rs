@@ -100,7 +100,12 @@ pub(super) struct Summary {
 /// The arguments of a call on one line of at most `columns`, which must be 32 or more. They are
 /// JSON text, and anything else is shown as plain text. Secrets are hidden.
 pub fn summary(arguments: &str, columns: usize) -> String {
-    Summary::of(arguments, columns).line
+    summary_with_mark(arguments, columns, INCOMPLETE)
+}
+
+/// A [`summary`] that ends with a shorter mark of the caller's choice if it is incomplete.
+pub fn summary_with_mark(arguments: &str, columns: usize, mark: &str) -> String {
+    Summary::of(arguments, columns, mark).line
 }
 
 /// The same behind the name of the tool, as in `run_command: rm -r docs`. It needs 60 columns.
@@ -120,7 +125,7 @@ impl Summary {
     fn of_call(tool: &str, arguments: &str, columns: usize) -> Self {
         let tool = on_one_line(tool);
         let room = columns.saturating_sub(width(&tool).min(NAME_COLUMNS_MAX) + 2);
-        let Self { line, is_complete } = Self::of(arguments, room);
+        let Self { line, is_complete } = Self::of(arguments, room, INCOMPLETE);
         let room = columns.saturating_sub(width(&line) + 2);
         let colon = if line.is_empty() { "" } else { ": " };
         Self {
@@ -129,7 +134,7 @@ impl Summary {
         }
     }
 
-    fn of(json: &str, columns: usize) -> Self {
+    fn of(json: &str, columns: usize, mark: &str) -> Self {
         let is_large = json.len() > SEARCHED_BYTES_MAX;
         let arguments = if is_large {
             let valid = serde_json::from_str::<IgnoredAny>(json).ok();
@@ -149,7 +154,7 @@ impl Summary {
         let line = if is_complete {
             whole
         } else {
-            fitted(&arguments, columns.saturating_sub(INCOMPLETE.len())) + INCOMPLETE
+            fitted(&arguments, columns.saturating_sub(INCOMPLETE.len())) + mark
         };
         Self { line, is_complete }
     }

@@ -10,6 +10,8 @@ use super::{
 pub struct Question<'a> {
     pub rule: &'a str,
     pub message: String,
+    /// The message as a client's form shows it.
+    pub prompt: String,
     pub asked: Asked,
     /// Who may answer; none: every approver.
     pub by: &'a [String],
@@ -28,6 +30,7 @@ impl<'a> Question<'a> {
         Self {
             rule,
             message: message.to_owned(),
+            prompt: message.to_owned(),
             asked: approval.asked,
             by: &approval.by,
             needs: approval.needs,
@@ -52,6 +55,7 @@ impl<'a> Question<'a> {
     fn absorb(&mut self, other: &Self) {
         if !self.message.contains(&other.message) {
             self.message = text::join(&self.message, &other.message);
+            self.prompt = text::join(&self.prompt, &other.prompt);
         }
         self.expires_ms = self.expires_ms.min(other.expires_ms);
         self.meaning += &other.meaning;

@@ -84,19 +84,23 @@ impl Restriction {
         })
     }
 
-    fn denial(&self, is_named: bool) -> Denial<'static> {
+    /// The end of each sentence about it.
+    fn why(&self, is_named: bool) -> String {
         let cause = if is_named {
             " because of the tool that it names"
         } else {
             ""
         };
-        let reason = self.rating.reason;
+        format!("{cause}: {}", self.rating.reason)
+    }
+
+    fn denial(&self, is_named: bool) -> Denial<'static> {
+        let why = self.why(is_named);
         if self.posture == Posture::ReadOnly {
-            let message =
-                format!("Only reading is allowed, and this call may do more{cause}: {reason}");
+            let message = format!("Only reading is allowed, and this call may do more{why}");
             Denial::new(Code::Rule, self.rule, message)
         } else {
-            let message = format!("This call needs a person's approval{cause}: {reason}");
+            let message = format!("This call needs a person's approval{why}");
             Denial::new(Code::Approval, self.rule, message)
         }
     }
@@ -256,6 +260,8 @@ impl Policy {
         hold.add(Question {
             rule: strictest.rule,
             message,
+            // The form itself says that a person is needed, and the reason needs the room.
+            prompt: format!("Tollgate asks{}", strictest.why(is_named)),
             asked: if asks_user {
                 Asked::User
             } else {

@@ -74,13 +74,9 @@ pub fn rule_effects<'r>(
         true => Some("withheld"),
         false => rule("masked_by").map(|_| "masked"),
     };
-    // The other events have a `reason` too, and no decision.
-    let of_posture = decision
-        .and(rule("reason"))
-        .and_then(|reason| reason.split_once(": "));
     let effects = [
         (
-            of_posture.map(|(_, clause)| {
+            posture_clause(fields, decision).map(|clause| {
                 let how = if decision == Some("allow") {
                     "asked because"
                 } else {
@@ -127,6 +123,16 @@ pub fn rule_effects<'r>(
             })
         })
         .collect()
+}
+
+/// Why a posture has denied or held the call of a record, such as `it runs any code`.
+pub fn posture_clause<'r>(
+    fields: &'r Map<String, Value>,
+    decision: Option<&str>,
+) -> Option<&'r str> {
+    // The other events have a `reason` too, and no decision.
+    let reason = decision.and(fields.get("reason"))?.as_str()?;
+    Some(reason.split_once(": ")?.1)
 }
 
 /// `1 card`, `2 cards`
