@@ -1,8 +1,8 @@
 //! A reply that is a stream of events. Each event passes as soon as it is complete.
 
 use super::{
-    ANOTHER, Awaited, Reading, RequestKind,
-    message::{self, Treatment},
+    Awaited, Reading, RequestKind,
+    message::{self, MessageError, Treatment},
 };
 use crate::{
     generation::OWN_STREAM,
@@ -96,7 +96,7 @@ fn read(mut event: Event, awaited: &Awaited<'_>, reading: &mut Reading) -> Resul
             Ok(Vec::new())
         }
         // Clients skip a response that they do not wait for. The awaited one may still follow.
-        Err(why) if why == ANOTHER => Ok(Vec::new()),
-        Err(why) => Err(why),
+        Err(MessageError::ForAnother) => Ok(Vec::new()),
+        Err(MessageError::Unfit(why)) => Err(why),
     }
 }

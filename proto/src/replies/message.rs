@@ -1,7 +1,7 @@
 //! Reads one whole message of a server: whom it answers, what it means, and what its client receives.
 
 use super::{
-    ANOTHER, Awaited, Reading, RequestKind, conclusion, lists,
+    Awaited, ForAnother, Reading, RequestKind, conclusion, lists,
     meaning::{is_same_id, is_transport_error},
     screen::{self, Relation},
 };
@@ -26,13 +26,39 @@ pub(super) enum Treatment {
     Withhold,
 }
 
-/// An error says why the message must not reach the client.
+/// Why a message must not reach the client.
+pub(super) enum MessageError {
+    ForAnother,
+    Unfit(String),
+}
+
+impl From<ForAnother> for MessageError {
+    fn from(_: ForAnother) -> Self {
+        Self::ForAnother
+    }
+}
+
+impl From<String> for MessageError {
+    fn from(why: String) -> Self {
+        Self::Unfit(why)
+    }
+}
+
+impl From<MessageError> for String {
+    fn from(error: MessageError) -> Self {
+        match error {
+            MessageError::ForAnother => ForAnother.into(),
+            MessageError::Unfit(why) => why,
+        }
+    }
+}
+
 #[inline]
 pub(super) fn read(
     bytes: &[u8],
     awaited: &Awaited<'_>,
     reading: &mut Reading,
-) -> Result<Treatment, String> {
+) -> Result<Treatment, MessageError> {
     match awaited.rules.is_some_and(|rules| rules.screens()) {
         true => read_and_screen(bytes, awaited, reading),
         false => read_unscreened(bytes, awaited, reading),
@@ -45,7 +71,7 @@ fn read_and_screen(
     bytes: &[u8],
     awaited: &Awaited<'_>,
     reading: &mut Reading,
-) -> Result<Treatment, String> {
+) -> Result<Treatment, MessageError> {
     let (earlier_answer, earlier_question) = (reading.answer.take(), reading.question.take());
     let treated = read_unscreened(bytes, awaited, reading).and_then(|treatment| {
         // The questions for a Legacy client come through here again, one by one.
@@ -84,7 +110,7 @@ pub(super) fn screened(
     relation: Relation,
     awaited: &Awaited<'_>,
     reading: &mut Reading,
-) -> Result<Treatment, String> {
+) -> Result<Treatment, MessageError> {
     let (message, rules) = match (&treatment, awaited.rules.filter(|rules| rules.screens())) {
         (Treatment::Pass, Some(rules)) => (bytes, rules),
         (Treatment::Replace(changed), Some(rules)) => (&changed[..], rules),
@@ -101,7 +127,7 @@ fn read_unscreened(
     bytes: &[u8],
     awaited: &Awaited<'_>,
     reading: &mut Reading,
-) -> Result<Treatment, String> {
+) -> Result<Treatment, MessageError> {
     if awaited.has_tags
         && let Some(id) = IdSearch::of_reply(bytes)
         && let Some((before, rest)) = bytes.split_at_checked(id.start)
@@ -120,7 +146,7 @@ pub(super) fn untagged_id(
     reply: &[u8],
     written: &[u8],
     awaited: &Awaited<'_>,
-) -> Result<Option<Vec<u8>>, &'static str> {
+) -> Result<Option<Vec<u8>>, ForAnother> {
     if !awaited.has_tags {
         return Ok(None);
     }
@@ -130,7 +156,7 @@ pub(super) fn untagged_id(
         && !is_same_id(written, &tagged_id::tagged(id, tag))
         && !(awaited.has_failed() && is_transport_error(reply, written))
     {
-        return Err(ANOTHER);
+        return Err(ForAnother);
     }
     Ok(own)
 }
@@ -149,7 +175,7 @@ fn read_or_repair(
     bytes: &[u8],
     awaited: &Awaited<'_>,
     reading: &mut Reading,
-) -> Result<Treatment, String> {
+) -> Result<Treatment, MessageError> {
     read_as_it_is(bytes, awaited, reading).or_else(|why| {
         let Repaired { bytes, left_out } = repair::message(bytes, awaited.bounds).ok_or(why)?;
         reading.left_out += left_out;
@@ -161,7 +187,7 @@ fn read_as_it_is(
     bytes: &[u8],
     awaited: &Awaited<'_>,
     reading: &mut Reading,
-) -> Result<Treatment, String> {
+) -> Result<Treatment, MessageError> {
     // Strictness is for what a decision depends on. What a tool's result holds is for its caller to read.
     let is_strict =
         awaited.request == RequestKind::Initialize || awaited.filters() || awaited.edits_lists();
@@ -174,8 +200,8 @@ fn read_as_it_is(
         Ok(Body::One(message)) if message.method.is_empty() => response(message, awaited, reading),
         Ok(Body::One(message)) => Ok(initiative(bytes, message.method, awaited, reading)),
         _ if !is_strict => odd(bytes, awaited, reading),
-        Ok(Body::Batch(_)) => Err("a batch".into()),
-        Err(refusal) => Err(unreadable(*refusal)),
+        Ok(Body::Batch(_)) => Err(MessageError::Unfit("a batch".into())),
+        Err(refusal) => Err(unreadable(*refusal).into()),
     }
 }
 
@@ -189,7 +215,7 @@ fn response(
     message: &Envelope<'_>,
     awaited: &Awaited<'_>,
     reading: &mut Reading,
-) -> Result<Treatment, String> {
+) -> Result<Treatment, MessageError> {
     let answer = awaited.answer(message.kind, message.id, message.is_tool_error)?;
     let mut edited = None;
     if let Some(result) = message.result {
@@ -373,11 +399,15 @@ fn denies_update(policy: &Policy, notification: &[u8]) -> bool {
 
 /// A message that the scanner refuses and a client may read all the same, for half an emoji or a key that comes twice.
 #[cold]
-fn odd(bytes: &[u8], awaited: &Awaited<'_>, reading: &mut Reading) -> Result<Treatment, String> {
+fn odd(
+    bytes: &[u8],
+    awaited: &Awaited<'_>,
+    reading: &mut Reading,
+) -> Result<Treatment, MessageError> {
     let decoded = repair::encoding(bytes);
     let decoded = decoded.as_deref().unwrap_or(bytes);
     if awaited.screens() && Object::read(decoded).is_none() {
-        return Err(screen::unreadable(Unsearchable::NoJson));
+        return Err(screen::unreadable(Unsearchable::NoJson).into());
     }
     if let Some(reply) = loose::read(decoded) {
         let answer = awaited.answer(reply.kind, Some(reply.id), reply.is_tool_error)?;

@@ -9,12 +9,12 @@ use crate::{
         tools::{RatedTools, adopt_enforced, guessed, list_by_gateway},
     },
     config::{FileProblem, Loaded, PolicyDocument},
-    credentials::{AS_EACH_PERSON, USE_LOGIN},
+    credentials,
     view::Server,
 };
 use anyhow::bail;
 use proto::{
-    admin::{GetView, View},
+    admin::{GetView, View, sentences},
     doc::{Problem, Severity},
     id::ServerName,
     policy::{
@@ -35,6 +35,19 @@ pub(super) type Definitions = BTreeMap<ServerName, RatedTools>;
 
 /// A longer prefix takes more than a third of a shortened name.
 const PREFIX_BYTES_ADVISED: usize = 13;
+
+/// Whether a list has failed although nothing may be wrong with its server.
+fn cannot_be_checked(error: &anyhow::Error) -> bool {
+    match error.downcast_ref() {
+        // A gateway of an earlier release cannot list tools.
+        Some(ClientError::NoRoute { .. }) => true,
+        Some(ClientError::Rejected { error, .. }) => sentences::needs_caller(error),
+        _ => matches!(
+            error.downcast_ref(),
+            Some(credentials::Problem::NotConnected(_))
+        ),
+    }
+}
 
 /// Prints the tools of each server. Returns warnings about names that no server of their policy has; `Err`: a server could
 /// not be reached, after all others were.
@@ -72,14 +85,7 @@ pub(super) fn check(
     });
     for (name, listed) in of_files.chain(of_cluster) {
         match listed {
-            // A gateway of an earlier release cannot list tools.
-            Err(error) if matches!(error.downcast_ref(), Some(ClientError::NoRoute { .. })) => {
-                out.remark("warning", format!("server {name}: not checked: {error}"));
-            }
-            Err(error)
-                if error.to_string().contains(AS_EACH_PERSON)
-                    || error.to_string().contains(USE_LOGIN) =>
-            {
+            Err(error) if cannot_be_checked(&error) => {
                 out.remark("warning", format!("server {name}: not checked: {error}"));
             }
             Ok(mut found) => {

@@ -9,7 +9,7 @@ use super::{
 use crate::{
     auth::oauth::{
         Habits, Metadata,
-        metadata::{NoDocument, UNFOLLOWED, is_same_issuer, search},
+        metadata::{NoDocument, is_same_issuer, search},
     },
     base::{
         bounds::Bounds,
@@ -64,10 +64,12 @@ pub(super) async fn discover(
     let is_guessed = published.is_null() && !oauth.is_vouched();
     let mut provider = match Box::pin(Provider::at(fetcher, issuer, oauth)).await {
         Ok(provider) => provider,
-        Err(NoDocument::Absent(_)) if is_guessed && challenge.metadata.is_none() => {
+        Err(NoDocument::Absent(_) | NoDocument::Redirected(_))
+            if is_guessed && challenge.metadata.is_none() =>
+        {
             return Ok(None);
         }
-        Err(NoDocument::Absent(_)) if is_guessed => {
+        Err(NoDocument::Absent(_) | NoDocument::Redirected(_)) if is_guessed => {
             return Err(failed(
                 "the metadata that it names are not there: set its `issuer` (--issuer)",
             ));
@@ -104,7 +106,7 @@ pub(super) async fn required(
 
 pub(super) fn no_metadata(issuer: &str, missing: NoDocument) -> String {
     match missing {
-        NoDocument::Absent(why) => format!(
+        NoDocument::Absent(why) | NoDocument::Redirected(why) => format!(
             "issuer metadata: {issuer:.200} publishes no metadata ({why}): set another `issuer` (--issuer), or name its \
              `token_endpoint` and `authorization_endpoint`"
         ),
@@ -151,7 +153,7 @@ async fn resource_metadata(
     places.push(well_known);
     let document = match search(&fetcher, &places, "resource", |_| true).await {
         Ok(document) => document,
-        Err(NoDocument::Absent(_)) => return Ok(Value::Null),
+        Err(NoDocument::Absent(_) | NoDocument::Redirected(_)) => return Ok(Value::Null),
         Err(NoDocument::Failed(_)) if oauth.is_vouched() => return Ok(Value::Null),
         Err(NoDocument::Failed(why)) => {
             return Err(format!("{why}: if that lasts, set its `issuer` (--issuer)"));
@@ -177,15 +179,17 @@ impl Provider {
             true => Metadata::default(),
             false => {
                 match Metadata::discover(fetcher, issuer, |own| is_same_issuer(own, issuer)).await {
-                    Err(NoDocument::Absent(_)) if named.token.is_some() => Metadata {
-                        issuer: issuer.to_owned(),
-                        ..Metadata::default()
-                    },
+                    Err(NoDocument::Absent(_) | NoDocument::Redirected(_))
+                        if named.token.is_some() =>
+                    {
+                        Metadata {
+                            issuer: issuer.to_owned(),
+                            ..Metadata::default()
+                        }
+                    }
                     // These are the defaults of 2025-03-26 for a server that is its own authorization server.
-                    Err(NoDocument::Absent(why))
-                        if oauth.is_vouched()
-                            && is_same_issuer(issuer, origin)
-                            && !why.ends_with(UNFOLLOWED) =>
+                    Err(NoDocument::Absent(_))
+                        if oauth.is_vouched() && is_same_issuer(issuer, origin) =>
                     {
                         Metadata {
                             issuer: origin.to_owned(),

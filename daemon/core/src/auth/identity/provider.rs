@@ -362,7 +362,7 @@ async fn discover(fetcher: &Fetcher, issuer: &str) -> Result<Metadata, String> {
     let metadata = Metadata::discover(fetcher, issuer, |named| named == issuer)
         .await
         .map_err(|missing| match missing {
-            NoDocument::Absent(why) => {
+            NoDocument::Absent(why) | NoDocument::Redirected(why) => {
                 format!("no metadata was found ({why}): check `auth.issuer`, or set `auth.jwks`")
             }
             NoDocument::Failed(why) => why,

@@ -43,6 +43,8 @@ pub const UNFOLLOWED: &str =
 pub enum NoDocument {
     /// Every place has answered. The text says how the most telling one did.
     Absent(String),
+    /// A place has answered with a redirect that is not followed, so the document may exist.
+    Redirected(String),
     Failed(String),
 }
 
@@ -109,7 +111,7 @@ pub async fn search(
 ) -> Result<Value, NoDocument> {
     let mut unwanted = None;
     let mut failure = None;
-    let mut absence = String::new();
+    let mut absence = None;
     for (at, place) in places.iter().enumerate() {
         if places[..at].contains(place) {
             continue;
@@ -137,11 +139,15 @@ pub async fn search(
             (200..300, Some(text)) if is_wanted(text) => return Ok(document),
             (200..300, Some(_)) => unwanted = unwanted.or(Some(document)),
             (429 | 500.., _) => failure = failure.or(Some(answered)),
-            (300..400, _) => absence = answered + UNFOLLOWED,
-            _ if !absence.is_empty() => {}
-            (200..300, None) => absence = format!("{answered}, but not JSON with `{key}`"),
-            _ => absence = answered,
+            (300..400, _) => absence = Some(NoDocument::Redirected(answered + UNFOLLOWED)),
+            _ if absence.is_some() => {}
+            (200..300, None) => {
+                let why = format!("{answered}, but not JSON with `{key}`");
+                absence = Some(NoDocument::Absent(why));
+            }
+            _ => absence = Some(NoDocument::Absent(answered)),
         }
     }
-    unwanted.ok_or(failure.map_or(NoDocument::Absent(absence), NoDocument::Failed))
+    let missing = failure.map(NoDocument::Failed).or(absence);
+    unwanted.ok_or(missing.unwrap_or(NoDocument::Absent(String::new())))
 }

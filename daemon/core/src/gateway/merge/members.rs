@@ -438,6 +438,7 @@ impl<'a> Members<'a> {
         let server = &binding.server;
         let list_wait = self.context.view.bounds.list_wait;
         let began = clock::tokio_instant();
+        let began_ms = clock::now().unix_ms;
         // A session's own process may only be busy with that session's call, which says nothing to other callers.
         let may_be_busy = is_own && self.own(binding).is_some();
         if !may_be_busy {
@@ -450,10 +451,22 @@ impl<'a> Members<'a> {
         };
         let response = response.map(Option::unwrap_or_default);
         let took = clock::since(began);
-        let read = || Object::read(response.as_deref().unwrap_or_default()).unwrap_or_default();
-        let has_timed_out = took >= list_wait.min(server.timeout) && read().get("result").is_none();
-        let is_unreachable = took > LIST_WAIT
-            && read().child("error").text("message").as_deref() == Some(error::CONNECT.message);
+        let has_failed = || {
+            let read = Object::read(response.as_deref().unwrap_or_default()).unwrap_or_default();
+            read.get("result").is_none()
+        };
+        let has_failed_to_connect = || {
+            let (_, last) = self
+                .worker
+                .shared
+                .metrics
+                .server(&server.name)
+                .health
+                .read();
+            last.is_some_and(|last| last.code == error::CONNECT.label && last.unix_ms >= began_ms)
+        };
+        let has_timed_out = took >= list_wait.min(server.timeout) && has_failed();
+        let is_unreachable = took > LIST_WAIT && has_failed() && has_failed_to_connect();
         if !has_timed_out && !is_unreachable {
             listings.note_answer(server, method);
         } else if !may_be_busy {

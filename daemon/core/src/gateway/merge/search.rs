@@ -95,7 +95,7 @@ pub async fn call<'a>(
         Ok((binding, own)) if may_have(members, binding, &own).await => {
             Ok((binding, own.into(), request))
         }
-        Err(row) if row.message == error::NAME_CLASH.message => Err(slip(row, row.message)),
+        Err(row) if row == error::NAME_CLASH => Err(slip(row, row.message)),
         Ok(_) | Err(_) => {
             let lists = Lists::fetch(members, ListKind::Tools, true).await;
             let found = ranked(&for_model(&lists, members).await.entries, &name);

@@ -84,10 +84,8 @@ pub async fn initialize(
             Ok(_) => session.location.is_none(),
             Err(Failure::Server(error)) => {
                 was_sse
-                    || matches!(
-                        error.kind,
-                        ErrorKind::OtherTransport | ErrorKind::Protocol | ErrorKind::Redirect
-                    )
+                    || error.kind.is_of_protocol()
+                    || matches!(error.kind, ErrorKind::OtherTransport | ErrorKind::Redirect)
             }
             Err(_) => was_sse,
         };
@@ -95,7 +93,7 @@ pub async fn initialize(
         let is_outage = match &tried {
             Ok(reply) => is_outage(reply.status),
             Err(Failure::Server(error)) => {
-                matches!(error.kind, ErrorKind::Protocol | ErrorKind::Redirect) && !was_sse
+                (error.kind.is_of_protocol() || error.kind == ErrorKind::Redirect) && !was_sse
             }
             Err(_) => false,
         };
@@ -138,10 +136,8 @@ async fn greet(
     let is_misplaced = match &tried {
         Ok(reply) => may_be_sse(reply.status),
         Err(Failure::Server(error)) => {
-            matches!(
-                error.kind,
-                ErrorKind::OtherTransport | ErrorKind::Protocol | ErrorKind::Redirect
-            )
+            error.kind.is_of_protocol()
+                || matches!(error.kind, ErrorKind::OtherTransport | ErrorKind::Redirect)
         }
         Err(_) => false,
     };

@@ -253,12 +253,10 @@ async fn describe_in(
 
 fn advice(server: &Server, error: &Error) -> String {
     let reason = reason(error.kind.label(), &error.detail);
-    if error.detail.contains("check its") {
-        return reason;
-    }
     let is_command = matches!(server.transport, Transport::Stdio(_));
     let advice = match error.kind {
         ErrorKind::OAuth | ErrorKind::NotConnected => return error.detail.clone(),
+        ErrorKind::StreamRejected => return reason,
         ErrorKind::Overloaded | ErrorKind::Descriptors | ErrorKind::Busy { .. } => {
             "Try again later"
         }
@@ -269,7 +267,7 @@ fn advice(server: &Server, error: &Error) -> String {
         ErrorKind::Credentials => "Check its credentials",
         ErrorKind::Connect | ErrorKind::Timeout => "Check its `url`, and that it runs",
         ErrorKind::Forbidden => "Check its `ca_file` and its `proxy`",
-        _ if error.detail.contains("(421 ") => {
+        ErrorKind::Misdirected => {
             "It does not serve this host name: set the one that it expects as `Host` in its `headers`"
         }
         _ => "Check that its `url` is the endpoint for MCP, which mostly ends in /mcp",

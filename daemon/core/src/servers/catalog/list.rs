@@ -1,10 +1,11 @@
 //! Asks a server for its tools, in whichever era it speaks.
 
 use crate::{
+    auth::credentials::Problem,
     base::{bounds::Bounds, view::Server},
     servers::{
         spawner::Spawner,
-        upstream::{Context, Error, client::Client, pages::follow},
+        upstream::{Context, Error, ErrorKind, client::Client, pages::follow},
     },
 };
 use anyhow::{Context as _, anyhow};
@@ -88,7 +89,10 @@ impl Lister {
             ..self.context.clone()
         };
         let listed = self.runtime.block_on(pages(server, &context));
-        let (pages, description) = listed.map_err(|error| anyhow!(error.detail))?;
+        let (pages, description) = listed.map_err(|error| match error.kind {
+            ErrorKind::NotConnected => Problem::NotConnected(error.detail).into(),
+            _ => anyhow!(error.detail),
+        })?;
         Ok((definitions(&pages)?, description))
     }
 

@@ -112,14 +112,14 @@ impl<'a> Opener<'a> {
         }
         let mut connected = self.connect().await;
         let is_declined = matches!(&connected, Err(Unavailable::Server(error))
-            if matches!(error.kind, ErrorKind::Protocol | ErrorKind::Busy { .. }));
+            if error.kind.is_of_protocol() || matches!(error.kind, ErrorKind::Busy { .. }));
         if is_declined && self.access.end_watch().await {
             connected = self.connect().await;
         }
         match connected {
             // Some servers accept a single `initialize`, which the list has used up.
             Err(Unavailable::Server(error))
-                if error.kind == ErrorKind::Protocol && !self.access.holds_sessions() =>
+                if error.kind.is_of_protocol() && !self.access.holds_sessions() =>
             {
                 self.adopt(Need::Any).await.ok_or_else(|| error.into())
             }

@@ -194,7 +194,7 @@ impl Client {
                 }
                 // Some servers hang up on what they do not know.
                 Either::Left(Err(error))
-                    if !matches!(error.kind, ErrorKind::Protocol | ErrorKind::Timeout) =>
+                    if !error.kind.is_of_protocol() && error.kind != ErrorKind::Timeout =>
                 {
                     return Err(error);
                 }
@@ -480,7 +480,11 @@ impl Client {
             }
             (None, said) => {
                 let said = said.as_deref().unwrap_or("no response");
-                (ErrorKind::Protocol, format!("{said:.200} ({status})"))
+                let kind = match status {
+                    StatusCode::MISDIRECTED_REQUEST => ErrorKind::Misdirected,
+                    _ => ErrorKind::Protocol,
+                };
+                (kind, format!("{said:.200} ({status})"))
             }
         };
         Ok(Err(Declined {

@@ -123,9 +123,8 @@ async fn begin(
         }
         status if is_busy(status) => return Err(busy(reply, target, secrets, context).await),
         status if !status.is_success() => {
-            return Err(Error::broken(format!(
-                "{NO_ENDPOINT} ({status}): check its `url` and its `transport`"
-            )));
+            let why = format!("{NO_ENDPOINT} ({status}): check its `url` and its `transport`");
+            return Err(Error::unsent(ErrorKind::StreamRejected, why));
         }
         _ => {}
     }

@@ -3,7 +3,7 @@
 //! A caller's first call in each interval starts a task that reports it. That task goes on for as
 //! long as the caller has a call in flight, or the report has not succeeded.
 
-use super::{CallerMarks, MarkOwners, NS_PER_MS, store::NOT_UPGRADED};
+use super::{CallerMarks, MarkOwners, NS_PER_MS};
 use crate::base::{clock, tasks::spawn};
 use futures_util::future::join_all;
 use proto::{
@@ -226,9 +226,9 @@ impl CallerMarks {
         reporting: &Reporting,
         since_ms: u64,
     ) -> Result<Option<u64>, String> {
-        let page = match self.store.read(Query::Of(caller.to_string())).await {
-            Err(why) if why == NOT_UPGRADED => return Ok(None),
-            page => page?,
+        let query = Query::Of(caller.to_string());
+        let Some(page) = self.store.read_if_kept(query).await? else {
+            return Ok(None);
         };
         for change in page.report(caller, &reporting.who, since_ms, reporting.presumed_ms) {
             self.store.change(change).await?;

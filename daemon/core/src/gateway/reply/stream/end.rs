@@ -121,7 +121,7 @@ fn explain(exchange: &Exchange, code: &'static str, detail: &str) {
 }
 
 fn why_broken(detail: &str) -> &'static str {
-    if detail.contains("bounds.reply_bytes") {
+    if Bound::named_in(detail) == Some(Bound::ReplyBytes) {
         "The server did answer, but with more than the gateway's bounds.reply_bytes"
     } else {
         "The server behind the gateway broke off, or sent a reply that was refused"

@@ -111,7 +111,8 @@ pub(super) async fn send(
 fn failure(target: &HttpTarget, problem: Problem, unsent: bool) -> Error {
     let (kind, detail) = match problem {
         Problem::NotConnected(why) => (ErrorKind::NotConnected, why),
-        Problem::Failed(why) => {
+        Problem::Failed(_) | Problem::NoVaultKey => {
+            let why = problem.to_string();
             warn(target, &why);
             (ErrorKind::OAuth, why)
         }
