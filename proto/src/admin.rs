@@ -13,6 +13,7 @@ pub mod nodes;
 pub mod people;
 pub mod pins;
 pub mod policies;
+pub mod sentences;
 pub mod servers;
 pub mod stop;
 pub mod trail;
@@ -565,6 +566,27 @@ pub struct Counter {
     pub lost: String,
     /// Who leased how much, for limits that the ledger holds.
     pub holders: Vec<members::Holder>,
+}
+
+/// Why a request is rejected for the value of one of its fields.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct FieldError {
+    /// Its name in the request.
+    pub field: &'static str,
+    pub message: String,
+}
+
+impl FieldError {
+    pub fn new(field: &'static str, message: impl Into<String>) -> Self {
+        let message = message.into();
+        Self { field, message }
+    }
+}
+
+impl From<FieldError> for String {
+    fn from(error: FieldError) -> Self {
+        error.message
+    }
 }
 
 /// A node whose part is missing from a reply.

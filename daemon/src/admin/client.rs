@@ -9,7 +9,7 @@ use http::{Method, Request, StatusCode, header};
 use http_body_util::{BodyExt as _, Full, Limited};
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
-use proto::admin::{AdminCall, Failure, Form, GetGrants};
+use proto::admin::{AdminCall, Failure, Form, GetGrants, sentences};
 use serde_json::Value;
 use std::{
     fmt, io,
@@ -132,14 +132,12 @@ async fn reply_to(
     body: Bytes,
 ) -> Result<Value, ClientError> {
     let reply = match send_to(to, form.method(), target, body).await {
-        Err(ClientError::Rejected { error, .. })
-            if error.strip_prefix("there is no ") == Some(route) =>
-        {
+        Err(ClientError::Rejected { error, .. }) if sentences::is_no_route(&error, route) => {
             return Err(ClientError::NoRoute { route });
         }
         // A gateway that does not know a route applies its bound for requests without a document.
         Err(ClientError::Rejected { error, .. })
-            if form == Form::Document && error.starts_with("a body has at most 4096 bytes") =>
+            if form == Form::Document && sentences::expects_no_document(&error) =>
         {
             return Err(ClientError::NoRoute { route });
         }

@@ -19,8 +19,18 @@ const CONFIRM_WAIT: Duration = Duration::from_secs(2);
 
 /// Adds to the reply for the change of a grant which nodes have confirmed it.
 pub(super) async fn confirm(state: &AdminState, grant: &str, written: Written) -> Written {
+    let (mut nodes, excuses) = ask(state, grant, written.version).await;
+    nodes.remarks.extend(excuses);
+    Written {
+        nodes: Some(nodes),
+        ..written
+    }
+}
+
+/// What the running nodes say, and a remark for each node that was shut down.
+async fn ask(state: &AdminState, grant: &str, version: u64) -> (Confirmed, Vec<String>) {
     let request = AwaitControl {
-        version: written.version,
+        version,
         grant: grant.to_owned(),
     };
     let (own, mut all, strays) = tokio::join!(
@@ -50,27 +60,23 @@ pub(super) async fn confirm(state: &AdminState, grant: &str, written: Written) -
         }
     });
     let mut nodes = Confirmed {
-        remarks: remarks.chain(excused).collect(),
+        remarks: remarks.collect(),
         confirmed: all.replies.into_iter().map(|(node, _)| node).collect(),
         unheard: [all.unheard, strays].concat(),
     };
     let uncancelled = uncancelled::remarks(state, &nodes.confirmed).await;
     nodes.remarks.extend(uncancelled);
-    Written {
-        nodes: Some(nodes),
-        ..written
-    }
+    (nodes, excused)
 }
 
 /// Adds the warnings of calls that may run on to another change that takes access from a grant.
 pub(super) async fn warn_of_running_calls(
     state: &AdminState,
     grant: &str,
-    written: Written,
+    mut written: Written,
 ) -> Written {
-    let mut written = confirm(state, grant, written).await;
-    let remarks = written.nodes.take().into_iter().flat_map(|all| all.remarks);
-    let warnings = remarks.filter(|remark| !remark.ends_with(ended::EXCUSE));
+    let (nodes, _) = ask(state, grant, written.version).await;
+    let warnings = nodes.remarks.iter();
     (written.remarks).extend(warnings.map(|warning| format!("warning: {warning}")));
     written
 }

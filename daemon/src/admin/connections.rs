@@ -8,7 +8,7 @@ use super::{
 };
 use crate::{
     credentials::{Disconnection, Holder, Problem, SHARED, checked_key, grant_holder},
-    view::{HttpTarget, NO_VAULT_KEY, OAuthMode, View},
+    view::{HttpTarget, OAuthMode, View},
 };
 use http::StatusCode;
 use proto::admin::{
@@ -67,8 +67,8 @@ fn of_grant(view: &View, id: &str, server: &str) -> Result<Holder, AdminError> {
 }
 
 fn failed(server: &str, problem: &Problem) -> AdminError {
-    match problem.to_string() {
-        why if why == NO_VAULT_KEY => (StatusCode::CONFLICT, why),
+    match problem {
+        Problem::NoVaultKey => (StatusCode::CONFLICT, problem.to_string()),
         why => (StatusCode::BAD_GATEWAY, format!("{server}: {why}")),
     }
 }

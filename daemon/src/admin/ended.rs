@@ -23,7 +23,7 @@ const LIFE_MS: u64 = 24 * 3_600_000;
 const WAIT: Duration = Duration::from_millis(500);
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
-pub(super) const EXCUSE: &str = "was shut down, and has not reached a leader since. It gets the change when it does. \
+const EXCUSE: &str = "was shut down, and has not reached a leader since. It gets the change when it does. \
     If it has been started meanwhile, it may be serving the grants in its files without it";
 
 fn key(node: NodeId) -> LocationKey {

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use futures_util::{StreamExt as _, stream};
 use http::StatusCode;
 use proto::{
-    admin::{AdminCall, Failure, Unheard},
+    admin::{AdminCall, Failure, Unheard, sentences},
     command::Role,
 };
 use std::time::Duration;
@@ -122,7 +122,7 @@ async fn ask_one<C: AdminCall>(
             serde_json::from_slice(&body).map_err(|_| "its reply cannot be read".into())
         }
         (_, body) => Err(match serde_json::from_slice(&body) {
-            Ok(Failure { error }) if !error.ends_with(C::PATH) => error,
+            Ok(Failure { error }) if !sentences::is_no_route(&error, C::PATH) => error,
             _ => "it runs an earlier release".into(),
         }),
     }

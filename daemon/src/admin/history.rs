@@ -15,6 +15,7 @@ use proto::{
         control::Written,
         people::AdminRole,
         policies::{ComparePolicy, Compared, GetHistory, History, PolicyVersion, Rollback},
+        sentences::UNUSABLE_DOCUMENT,
     },
     command::MemberRefusal,
     control::{Change, Kind, Resource},
@@ -105,7 +106,7 @@ async fn check_alone(name: &str, document: Arc<[u8]>) -> Result<Vec<String>, Adm
         true => Ok(lines),
         false => Err((
             StatusCode::UNPROCESSABLE_ENTITY,
-            format!("the document cannot be used:\n{}", lines.join("\n")),
+            format!("{UNUSABLE_DOCUMENT}\n{}", lines.join("\n")),
         )),
     }
 }

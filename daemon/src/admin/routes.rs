@@ -65,7 +65,7 @@ where
     };
     tracing::debug!(by = %caller.name, method = %head.method, path, "admin: request");
     let Some(method) = form.map(Form::method) else {
-        return failure((StatusCode::NOT_FOUND, format!("there is no {path}")));
+        return failure((StatusCode::NOT_FOUND, admin::sentences::no_route(path)));
     };
     if head.method != method {
         let mut reply = failure((StatusCode::METHOD_NOT_ALLOWED, format!("use {method}")));
@@ -118,7 +118,7 @@ macro_rules! handlers {
                     let kind = "text/plain; version=0.0.4; charset=utf-8";
                     Ok(with_body(kind, state.metrics.render().into_bytes()))
                 }
-                path => Err((StatusCode::NOT_FOUND, format!("there is no {path}"))),
+                path => Err((StatusCode::NOT_FOUND, admin::sentences::no_route(path))),
             }
         }
     };

@@ -7,6 +7,7 @@ use proto::{
     admin::{
         AdminCall, Counter, Form, GetGrant, GetLimits, Limits, LostQuota, UsedUp,
         members::{Credit, Credited, Holder, OpenWindows, Reset},
+        sentences,
     },
     time::span,
 };
@@ -206,7 +207,7 @@ fn credit(gateway: &Gateway, found: Counter, allow_excess: bool) -> anyhow::Resu
         .map_err(|error| error.downcast_ref::<ClientError>())
     {
         Err(Some(ClientError::Rejected { error, .. }))
-            if error.contains("unknown field `allow_excess`") => {}
+            if sentences::is_unknown_field(error, "allow_excess") => {}
         _ => return reply,
     }
     let (credited, lost) = match allow_excess {

@@ -15,6 +15,7 @@ use health::WithHealth;
 use proto::{
     admin::{
         control::{Apply, Document, Folder, Resource},
+        sentences,
         servers::{HealthList, TestServer},
     },
     control::Kind,
@@ -142,7 +143,7 @@ fn put(args: &Put) -> anyhow::Result<ExitCode> {
         let mut tried = tried?;
         tried
             .remarks
-            .retain(|remark| !remark.starts_with("not in the folder"));
+            .retain(|remark| !sentences::is_not_in_folder(remark));
         gateway.print(&tried, |tried| {
             let outcome = match tried.changes.first() {
                 Some(change) => format!("would {} it; nothing was changed", change.action),

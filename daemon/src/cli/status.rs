@@ -13,6 +13,7 @@ use proto::{
     admin::{
         Binding, GetStatus, GetView, NodeStatus, ReachedBound, Reload, Status, View,
         control::{ClusterView, kind_word},
+        sentences::problem_line,
     },
     command::Role,
     time::span,
@@ -217,7 +218,9 @@ fn reload_text(why: &str) -> String {
     if ReloadState::is_partial(why) {
         return format!("reload    INCOMPLETE, {why}\n");
     }
-    let errors = why.lines().filter(|line| line.contains(": error: "));
+    let errors = why
+        .lines()
+        .filter(|line| matches!(problem_line(line), Some((proto::doc::Severity::Error, _))));
     let first = errors.clone().next().or(why.lines().next());
     let more = match errors.count() {
         0 | 1 => String::new(),

@@ -12,14 +12,17 @@ use super::{
     },
 };
 use crate::{
-    audit::read::{RULE_FIELDS, Totals},
+    audit::read::{RULE_FIELDS, Totals, check_filter},
     clock,
 };
 use axum::{Router, response::IntoResponse as _, routing::get};
 use http::{StatusCode, header};
 use maud::{Markup, html};
 use proto::{
-    admin::trail::{GetAudit, GetUsage, LINES_MAX, SEARCH_GOES_ON, Usage},
+    admin::{
+        sentences::is_search_unfinished,
+        trail::{GetAudit, GetUsage, LINES_MAX, Usage},
+    },
     printable,
 };
 use serde::Deserialize;
@@ -143,23 +146,10 @@ impl Filter {
 
     /// The field that a refusal is about.
     fn blame(&self, failure: &Failure) -> &'static str {
-        let fields = [
-            ("since", &self.since),
-            ("until", &self.until),
-            ("request", &self.request),
-            ("tool", &self.tool),
-            ("search", &self.search),
-        ];
-        let mut fields = fields
-            .into_iter()
-            .filter(|(_, value)| !value.trim().is_empty());
-        let named = fields
-            .clone()
-            .find(|(_, value)| failure.message.contains(&format!("`{}`", value.trim())));
-        let found = named.or_else(|| fields.find(|(name, _)| failure.message.contains(name)));
-        found
-            .filter(|_| failure.status == StatusCode::BAD_REQUEST)
-            .map_or("", |(name, _)| name)
+        match check_filter(&self.lines(1)) {
+            Err(error) if failure.status == StatusCode::BAD_REQUEST => error.field,
+            _ => "",
+        }
     }
 
     fn form(&self, visit: &Visit, problems: &Problems) -> Markup {
@@ -313,7 +303,7 @@ async fn counted(visit: &Visit, mut request: GetUsage) -> Result<Usage, Failure>
     loop {
         let mut part = visit.call(request.clone()).await?;
         request.after = part.next.clone().filter(|_| part.more);
-        part.remarks.retain(|remark| remark != SEARCH_GOES_ON);
+        part.remarks.retain(|remark| !is_search_unfinished(remark));
         totals.add("", part);
         if request.after.is_none() || clock::since(began) > COUNT_WAIT {
             let mut usage = totals.finish(limit);

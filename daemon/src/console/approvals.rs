@@ -16,11 +16,14 @@ use axum::{
 };
 use http::StatusCode;
 use maud::{Markup, html};
-use proto::admin::approvals::{AnswerApproval, Approval, GetApproval, GetApprovals};
+use proto::admin::{
+    approvals::{AnswerApproval, Approval, GetApproval, GetApprovals},
+    sentences::is_of_baseline_posture,
+};
 use proto::{
     admin::approvals::{Answer, Approvals},
     held::{self, arguments::readable},
-    policy::{BASELINE_RULE, GUARDED_FILE_REASON, outlook::ExceptedCall},
+    policy::{BASELINE_RULE, outlook::ExceptedCall},
 };
 use serde::Deserialize;
 
@@ -263,10 +266,7 @@ fn has_pages(visit: &Visit, approval: &Approval) -> bool {
 
 /// An exception lifts the posture of a user's own baseline, and nothing else.
 fn can_be_excepted(visit: &Visit, approval: &Approval) -> bool {
-    !visit.api.has_gateway()
-        && has_pages(visit, approval)
-        && approval.rule == BASELINE_RULE
-        && !approval.message.contains(GUARDED_FILE_REASON)
+    !visit.api.has_gateway() && has_pages(visit, approval) && is_of_baseline_posture(approval)
 }
 
 fn facts(visit: &Visit, approval: &Approval) -> Markup {

@@ -7,7 +7,10 @@ use super::{
 use crate::config::is_name;
 use maud::{Markup, html};
 use proto::{
-    admin::control::{Delete, Resource, Search, SearchPage, Show, Written, kind_word},
+    admin::{
+        control::{Delete, Resource, Search, SearchPage, Show, Written, kind_word},
+        sentences::{problem_lines, without_place},
+    },
     control::Kind,
 };
 use serde::Deserialize;
@@ -101,15 +104,7 @@ pub(super) fn remarks(written: &Written) -> Option<String> {
 
 /// A message about a document that a form has made: the reader has not seen its lines and columns.
 pub(super) fn without_places(message: &str) -> String {
-    let lines = message
-        .lines()
-        .filter(|line| !line.ends_with("cannot be used:"));
-    let lines = lines.map(|line| {
-        let mut marks = [": error: ", ": warning: ", ": note: "].into_iter();
-        marks
-            .find_map(|mark| line.split_once(mark))
-            .map_or(line, |(_, rest)| rest)
-    });
+    let lines = problem_lines(message).map(without_place);
     lines.map(words::capital).collect::<Vec<_>>().join("\n")
 }
 

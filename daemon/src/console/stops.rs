@@ -10,7 +10,7 @@ use super::{
         words,
     },
 };
-use crate::config::units::HumanDuration;
+use crate::{admin::check_stop, config::units::HumanDuration};
 use axum::{
     Router,
     routing::{get, post},
@@ -211,12 +211,18 @@ async fn stop(visit: Visit) -> Reply {
             for_ms: time.map(|time| u64::try_from(time.0.as_millis()).unwrap_or(u64::MAX)),
             cut: form.cut,
         };
+        if let Err(error) = check_stop(&request) {
+            let field = match error.field {
+                "for_ms" => "time",
+                field => field,
+            };
+            problems.add(field, error.message);
+            return Ok(page(&visit, &form, &problems).into());
+        }
         match visit.call(request).await {
             Ok(confirmed) => return report(&visit, &form.back, "Stopped", &confirmed),
             Err(failure) => {
                 let field = match failure.status {
-                    StatusCode::BAD_REQUEST if failure.message.contains("reason") => "reason",
-                    StatusCode::BAD_REQUEST if failure.message.contains("lasts from") => "time",
                     StatusCode::BAD_REQUEST | StatusCode::NOT_FOUND if !target.is_empty() => {
                         "target"
                     }

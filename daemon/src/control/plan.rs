@@ -5,7 +5,10 @@
 
 use crate::{clock, config::resource::place};
 use proto::{
-    admin::control::{Document, kind_word},
+    admin::{
+        control::{Document, kind_word},
+        sentences::NOT_IN_FOLDER,
+    },
     control::{Change, Control, Kind, Resource},
     doc::{self, Node, Pos, Problem},
     grant::{TokenHash, is_token_shaped},
@@ -89,7 +92,7 @@ pub fn plan(
         };
         if !prune {
             plan.remarks.push(format!(
-                "not in the folder, and kept without --prune: {count} of kind {word}, such as `{first}`"
+                "{NOT_IN_FOLDER}, and kept without --prune: {count} of kind {word}, such as `{first}`"
             ));
         } else if documents.iter().all(|document| document.kind != kind) {
             problems.push(format!(

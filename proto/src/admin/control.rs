@@ -144,7 +144,11 @@ pub fn a_kind(kind: Kind) -> String {
 
 /// The command for a kind, which also stands for it in places such as `cluster:access/staff`.
 pub fn kind_command(kind: Kind) -> &'static str {
-    kind_word(kind).trim_end_matches(" set")
+    if kind == Kind::Access {
+        "access"
+    } else {
+        kind_word(kind)
+    }
 }
 
 /// One grant, policy or server.

@@ -166,7 +166,7 @@ fn follow(habit: Habit, gateway: SocketAddr, token: &str, is_watched: impl Fn() 
         let (server, tool, arguments, pause_ms) = habit(n);
         let reply = call(gateway, token, (server, tool), arguments).unwrap_or_default();
         // The same call joins the approval that is open.
-        if reply.contains("input_required") || reply.contains("[APPROVAL REQUIRED]") {
+        if reply.contains("input_required") || reply.contains(r#""state":"open""#) {
             thread::sleep(Duration::from_secs(1));
             continue;
         }

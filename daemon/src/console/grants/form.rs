@@ -6,7 +6,7 @@ use super::{
 };
 use crate::{
     clock,
-    config::units::HumanDuration,
+    config::{units::HumanDuration, who_problem},
     console::{
         Failure, Page, Reply, Section, Visit,
         resources::{self, Named},
@@ -87,21 +87,39 @@ impl Form {
     }
 
     /// The field that a refusal is about.
-    fn blame(&self, failure: &Failure) -> String {
-        let names = |kind: &str, name: &str| {
-            !name.is_empty() && failure.message.contains(&format!("{kind} `{name}`"))
-        };
-        let mut rows = self.rows().enumerate();
-        let row = rows.find_map(|(index, (server, policy))| match names("policy", policy) {
-            true => Some(format!("policy-{index}")),
-            false => names("server", server).then(|| format!("server-{index}")),
-        });
+    async fn blame(&self, visit: &Visit, failure: &Failure, who: Option<&Who>) -> String {
         match failure.status {
-            StatusCode::CONFLICT if self.origin.is_empty() => "name".to_owned(),
-            _ if failure.message.contains("`who`") => "who".to_owned(),
-            _ if failure.message.contains("access set") => "access".to_owned(),
-            _ => row.unwrap_or_default(),
+            StatusCode::CONFLICT if self.origin.is_empty() => return "name".to_owned(),
+            StatusCode::UNPROCESSABLE_ENTITY => {}
+            _ => return String::new(),
         }
+        if let Some(who) = who
+            && let Some(files) = visit.api.reload_state().and_then(|state| state.files())
+            && who_problem(who, false, &files.view.auth).is_some()
+        {
+            return "who".to_owned();
+        }
+        let mut named = Vec::new();
+        for set in self.sets().take(BINDINGS_MAX) {
+            named.push(("access".to_owned(), Kind::Access, set));
+        }
+        for (index, (server, policy)) in self.rows().enumerate() {
+            named.push((format!("policy-{index}"), Kind::Policy, policy));
+            named.push((format!("server-{index}"), Kind::Server, server));
+        }
+        named.retain(|(_, _, name)| !name.is_empty());
+        for (field, kind, name) in named {
+            let found = resources::one(visit, kind, name).await;
+            if !found.is_ok_and(|(resource, _)| resource.why.is_empty()) {
+                return field;
+            }
+        }
+        String::new()
+    }
+
+    fn sets(&self) -> impl Iterator<Item = &str> {
+        let sets = self.access.as_deref().unwrap_or_default().split([',', ' ']);
+        sets.filter(|set| !set.is_empty())
     }
 }
 
@@ -320,15 +338,11 @@ pub(super) async fn save(visit: Visit) -> Reply {
     if !problems.is_empty() {
         return page(&visit, &form, &problems, html! {}).await;
     }
-    let sets = form.access.iter().flat_map(|sets| sets.split([',', ' ']));
     let terms = Terms {
         label: label.to_owned(),
         expires,
         servers,
-        access: sets
-            .filter(|set| !set.is_empty())
-            .map(str::to_owned)
-            .collect(),
+        access: form.sets().map(str::to_owned).collect(),
     };
     let failure = match form.origin.as_str() {
         "file" => {
@@ -352,7 +366,7 @@ pub(super) async fn save(visit: Visit) -> Reply {
                 if_version: Some(0),
             };
             let servers: Vec<_> = terms.servers.keys().map(String::as_str).collect();
-            match (visit.call_with(put, document.to_string()).await, who) {
+            match (visit.call_with(put, document.to_string()).await, &who) {
                 (Ok(written), Some(_)) => {
                     return resources::report(
                         &visit,
@@ -386,9 +400,7 @@ pub(super) async fn save(visit: Visit) -> Reply {
             }
         }
     };
-    problems.add(
-        &form.blame(&failure),
-        resources::without_places(&failure.message),
-    );
+    let field = form.blame(&visit, &failure, who.as_ref()).await;
+    problems.add(&field, resources::without_places(&failure.message));
     page(&visit, &form, &problems, html! {}).await
 }

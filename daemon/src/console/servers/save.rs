@@ -5,7 +5,7 @@ use super::{
     url, verdict,
 };
 use crate::{
-    config::{given_secrets::has_secret, inline_secrets},
+    config::{Surroundings, given_secrets::has_secret, inline_secrets, resource},
     console::{
         Failure, Reply, Visit, resources,
         ui::{self, Tone, field::Problems},
@@ -17,6 +17,7 @@ use maud::html;
 use proto::{
     admin::{control::Put, editor::SealSecret, servers::TestServer},
     control::Kind,
+    doc::ProblemKind,
 };
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -151,16 +152,35 @@ async fn act(
     ))
 }
 
+/// Whether this node cannot read a secret of the server from its file or variable.
+async fn lacks_secret(visit: &Visit, name: &str, server: &Value) -> bool {
+    let Some(files) = visit.api.reload_state().and_then(|state| state.files()) else {
+        return false;
+    };
+    let name = name.to_owned();
+    let body = server.to_string();
+    let read = move || resource::server(&name, body.as_bytes(), Surroundings::new(&files)).problems;
+    let problems = tokio::task::spawn_blocking(read).await.unwrap_or_default();
+    problems
+        .iter()
+        .any(|found| found.is_error() && found.problem.kind == ProblemKind::SecretSource)
+}
+
 /// The field that a failure is about.
-fn blamed(form: &Form, failure: &Failure) -> &'static str {
+async fn blamed(
+    visit: &Visit,
+    form: &Form,
+    name: &str,
+    server: &Value,
+    failure: &Failure,
+) -> &'static str {
     let has_source = ["env", "file"].contains(&&*form.secret) && form.main_field() != "document";
     match failure.status {
         StatusCode::CONFLICT if form.version.is_empty() && form.main_field() != "document" => {
             "name"
         }
-        _ if has_source
-            && (failure.message.contains(form.source.trim())
-                || failure.message.contains("environment variable")) =>
+        StatusCode::UNPROCESSABLE_ENTITY
+            if has_source && lacks_secret(visit, name, server).await =>
         {
             "source"
         }
@@ -216,7 +236,7 @@ pub(super) async fn save(visit: Visit) -> Reply {
         };
         let outcome = act(&visit, &form, &name, &mut server).await;
         if form.test || outcome.is_err() {
-            unsaved.insert(name.clone(), server);
+            unsaved.insert(name.clone(), server.clone());
         }
         match outcome {
             Ok((sentence, remarks)) => {
@@ -229,7 +249,7 @@ pub(super) async fn save(visit: Visit) -> Reply {
                 said.extend(remarks);
             }
             Err(failure) => failures.push((
-                blamed(&form, &failure),
+                blamed(&visit, &form, &name, &server, &failure).await,
                 of_server(resources::without_places(&failure.message)),
             )),
         }

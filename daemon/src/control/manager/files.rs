@@ -1,6 +1,6 @@
 //! Activates files that were read again: all or nothing.
 
-use super::{super::builder::conflicts, ActivationError, ReloadState, ViewManager};
+use super::{super::builder::conflicts, ActivationError, ViewManager};
 use crate::{
     clock,
     config::Loaded,
@@ -72,7 +72,7 @@ impl ViewManager {
         let files = outdated.join("; ");
         let why = format!(
             "{}: {}",
-            ReloadState::PARTIAL,
+            proto::admin::sentences::PARTIAL_RELOAD,
             proto::printable::line(&files)
         );
         tracing::error!("{why}");

@@ -3,6 +3,7 @@
 use serde_json::json;
 use support::{
     dashboard::{Tab, between},
+    scripted::{http, raw_server},
     *,
 };
 
@@ -171,6 +172,11 @@ fn a_wrong_entry_gets_a_message_beside_its_field_and_nothing_typed_is_lost() {
             "server-1",
             "another row",
         ),
+        (
+            &[name, ("server", "gone"), ("policy", "open")],
+            "server-0",
+            "gone",
+        ),
     ] {
         assert_refused(&tab, "grants/save", fields, field, message);
     }
@@ -188,10 +194,47 @@ fn a_wrong_entry_gets_a_message_beside_its_field_and_nothing_typed_is_lost() {
         "time",
         "",
     );
-    assert!(
-        tab.page("activity?since=whenever")
-            .contains(r#"class="problem" id="field-since-note""#)
-    );
+    let too_long = [("what", "all"), ("reason", "why"), ("time", "400d")];
+    assert_refused(&tab, "stop", &too_long, "time", "366 days");
+    for (query, field) in [
+        ("since=whenever", "since"),
+        ("request=xyz", "request"),
+        ("since=1h&until=since", "until"),
+    ] {
+        let note = format!(r#"class="problem" id="field-{field}-note""#);
+        assert!(
+            tab.page(&format!("activity?{query}")).contains(&note),
+            "{query}"
+        );
+    }
+}
+
+#[test]
+fn the_words_in_a_name_do_not_choose_the_field_of_a_message() {
+    let gate = Gate::start(&open_policy());
+    let tab = Tab::open(&gate);
+    let grant = [("name", "bot"), ("server", "who"), ("policy", "open")];
+    assert_refused(&tab, "grants/save", &grant, "server-0", "no server");
+}
+
+#[test]
+fn the_advice_for_a_server_follows_its_status_and_not_its_words() {
+    let gate = Gate::start(&open_policy());
+    let tab = Tab::open(&gate);
+    for (status, said, advice) in [
+        (421, "no", "does not serve this host name"),
+        (400, "no", "and its <code>transport</code></span>"),
+        (500, "check its (421 )", "endpoint for MCP"),
+    ] {
+        let server = raw_server(move |request| {
+            let error = json!({ "code": -32000, "message": said });
+            let response = json!({ "jsonrpc": "2.0", "id": request["id"], "error": error });
+            http(status, "application/json", &response.to_string())
+        });
+        let url = format!("http://{server}/mcp");
+        let form = [("name", "crm"), ("url", &url), ("test", "true")];
+        assert_refused(&tab, "servers/save", &form, "url", advice);
+    }
 }
 
 #[test]

@@ -5,10 +5,13 @@ use crate::{admin::ExceptionScope, catalog::GuessedTools, cli::approvals::direct
 use anyhow::{Context as _, bail, ensure};
 use http::StatusCode;
 use proto::{
-    admin::approvals::{AnswerApproval, Approval, Approvals, GetApprovals},
+    admin::{
+        approvals::{AnswerApproval, Approval, Approvals, GetApprovals},
+        sentences::is_of_baseline_posture,
+    },
     approval::ApprovalId,
     policy::{
-        BASELINE_RULE, GUARDED_FILE_REASON, NamedTool,
+        NamedTool,
         outlook::{ExceptedCall, Exemption, RuleChange},
     },
     scan::Object,
@@ -95,8 +98,7 @@ pub(super) fn answer(wraps: &Wraps, request: &AnswerApproval) -> anyhow::Result<
 
 pub(super) fn except(wraps: &Wraps, id: &str, scope: ExceptionScope) -> anyhow::Result<()> {
     let (path, id, approval) = find(id)?;
-    let is_of_posture =
-        approval.rule == BASELINE_RULE && !approval.message.contains(GUARDED_FILE_REASON);
+    let is_of_posture = is_of_baseline_posture(&approval);
     let entry = wraps.entry_in(&path).filter(|_| is_of_posture);
     let entry = entry.context("only the baseline's posture has exceptions")?;
     let server = &entry.server;
