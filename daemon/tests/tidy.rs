@@ -18,6 +18,8 @@ mod layers;
 mod manifests;
 #[path = "tidy/markdown.rs"]
 mod markdown;
+#[path = "tidy/messages.rs"]
+mod messages;
 #[path = "tidy/openapi.rs"]
 mod openapi;
 #[path = "tidy/pages.rs"]

@@ -56,7 +56,7 @@ pub fn names_only(text: &str) -> String {
 }
 
 /// Length of `r"…"` or `r##"…"##` at the start of the text.
-fn raw_quote(text: &str) -> Option<usize> {
+pub fn raw_quote(text: &str) -> Option<usize> {
     let hashes = text[1..].bytes().take_while(|b| *b == b'#').count();
     let body = text[1 + hashes..].strip_prefix('"')?;
     let end = format!("\"{}", "#".repeat(hashes));
@@ -64,7 +64,7 @@ fn raw_quote(text: &str) -> Option<usize> {
 }
 
 /// Length of a literal in quotes at the start of the text, escapes respected.
-fn quoted(text: &str, quote: char) -> usize {
+pub fn quoted(text: &str, quote: char) -> usize {
     let mut escaped = false;
     for (at, c) in text.char_indices().skip(1) {
         match c {
@@ -77,7 +77,7 @@ fn quoted(text: &str, quote: char) -> usize {
     text.len()
 }
 
-fn is_word(c: char) -> bool {
+pub fn is_word(c: char) -> bool {
     c.is_alphanumeric() || c == '_'
 }
 
