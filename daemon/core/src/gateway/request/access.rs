@@ -14,7 +14,7 @@ use crate::{
     },
     servers::{
         catalog::{Catalog, ListConnection, ListReader, ReaderKey, Snapshot, Stamp},
-        sessions::{LastKey, Session},
+        sessions::{LastKey, Session, Sessions},
         upstream::Profile,
     },
     state::pins::{Pins, ToolPins},
@@ -116,6 +116,11 @@ impl Recent {
             session: session.clone(),
         }));
         Some(session)
+    }
+
+    /// Whether the caller has ended the session that it used last.
+    pub(super) fn has_left(&self, sessions: &Sessions) -> bool {
+        (self.session.borrow().iter()).any(|last| sessions.has_ended(&last.session))
     }
 
     /// The name and the revision of a policy, for an audit record.

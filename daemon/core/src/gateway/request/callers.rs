@@ -8,9 +8,12 @@ use super::{
     context::ConnectionInfo,
     error::LocalReply,
 };
-use crate::base::{
-    local_arc::LocalArc,
-    view::{ActiveView, View},
+use crate::{
+    base::{
+        local_arc::LocalArc,
+        view::{ActiveView, View},
+    },
+    servers::sessions::Sessions,
 };
 use foldhash::fast::RandomState;
 use http::Uri;
@@ -209,9 +212,13 @@ impl Callers {
         }
     }
 
-    /// Forgets the callers of earlier views, and those whose time is over.
-    pub(super) fn sweep(&self, view: u64, at_ms: u64) {
+    /// Forgets the callers of earlier views, and those whose time or session is over.
+    pub(super) fn sweep(&self, view: u64, at_ms: u64, sessions: &Sessions) {
         self.follow(view);
-        (self.by_hash.borrow_mut()).retain(|_, known| at_ms < known.until_ms);
+        let mut by_hash = self.by_hash.borrow_mut();
+        by_hash
+            .retain(|_, known| at_ms < known.until_ms && !known.caller.recent.has_left(sessions));
+        let room = 2 * by_hash.len();
+        by_hash.shrink_to(room);
     }
 }

@@ -325,7 +325,7 @@ impl Worker {
         self.upstreams.http.sweep();
         let at_ms = self.shared.freshness.expiry_ms(clock::now());
         let revision = self.shared.views.revision();
-        self.callers.sweep(revision, at_ms);
+        self.callers.sweep(revision, at_ms, &self.shared.sessions);
         self.shared.own_copies.sweep(revision);
         if let Some(ending) = self.end_abandoned() {
             spawn_local(ending);

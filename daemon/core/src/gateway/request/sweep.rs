@@ -63,6 +63,7 @@ impl SharedState {
         self.pins.sweep(has_server);
         self.marks.sweep(now);
         self.answers.sweep();
+        self.catalog.forget_ended();
         if are_lists_due {
             self.catalog.sweep(has_server, has_access);
         }

@@ -9,7 +9,10 @@ use super::{
     snapshot::{DEFINITION_LIFE, DatedPage, PageRequest, Snapshot, Tools},
     store::Catalog,
 };
-use crate::{base::clock, servers::upstream::DefinitionKeeper};
+use crate::{
+    base::clock,
+    servers::upstream::{DefinitionKeeper, EndedConnection},
+};
 use proto::{id::ServerName, mcp::DefinitionKind, scan::Value};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -145,6 +148,10 @@ impl DefinitionKeeper for Catalog {
 
     fn next_moment(&self) -> u64 {
         self.next_stamp().0
+    }
+
+    fn note_end(&self, connection: EndedConnection) {
+        self.forget_soon(connection);
     }
 }
 

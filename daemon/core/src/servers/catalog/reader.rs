@@ -1,5 +1,6 @@
 //! To whom a server has listed its definitions. It may list others for each account and connection.
 
+use crate::servers::upstream::EndedConnection;
 use proto::{generation::Generation, mcp::DefinitionKind};
 
 /// A caller, as far as a server can tell it from others.
@@ -71,15 +72,13 @@ impl ReaderKey {
         matches!(self.route, Some((_, ListConnection::Stateless)))
     }
 
-    /// Whether its connection ends some day, and then has a successor with another key.
-    pub(super) fn is_of_session(&self) -> bool {
-        matches!(
-            self.route,
-            Some((
-                _,
-                ListConnection::OfSession { .. } | ListConnection::Bridge(_)
-            ))
-        )
+    /// The end after which its list is of no use, if its connection has one.
+    pub(super) fn lasts_until(&self) -> Option<EndedConnection> {
+        match self.route?.1 {
+            ListConnection::OfSession { key, .. } => Some(EndedConnection::Session(key)),
+            ListConnection::Bridge(number) => Some(EndedConnection::Bridge(number)),
+            ListConnection::Stateless | ListConnection::OfGrant => None,
+        }
     }
 
     pub(super) fn bytes(&self) -> usize {

@@ -21,6 +21,18 @@ pub trait DefinitionKeeper: std::fmt::Debug + Send + Sync {
     fn next_moment(&self) -> u64 {
         0
     }
+
+    /// Lets it forget what has been listed on this connection.
+    fn note_end(&self, _connection: EndedConnection) {}
+}
+
+/// A connection that takes no more calls.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum EndedConnection {
+    /// The bridge with this number.
+    Bridge(u64),
+    /// Those of the client's session with this key, at all servers.
+    Session(u64),
 }
 
 /// Clones count together.
@@ -91,6 +103,12 @@ impl ListChanges {
     /// See [`DefinitionKeeper::next_moment`].
     pub(super) fn next_moment(&self) -> u64 {
         (self.0.keeper.as_ref()).map_or(0, |(_, keeper)| keeper.next_moment())
+    }
+
+    pub(super) fn note_end_of_bridge(&self, number: u64) {
+        if let Some((_, keeper)) = &self.0.keeper {
+            keeper.note_end(EndedConnection::Bridge(number));
+        }
     }
 
     fn outdate(&self) {

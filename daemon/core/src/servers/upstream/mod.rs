@@ -14,7 +14,7 @@ mod profile;
 mod sse;
 pub mod stdio;
 
-pub use list_changes::{DefinitionKeeper, ListChanges};
+pub use list_changes::{DefinitionKeeper, EndedConnection, ListChanges};
 pub use profile::Profile;
 
 use crate::{
@@ -451,6 +451,10 @@ pub enum ErrorKind {
     NotConnected,
     /// The server answered a POST with the stream of HTTP+SSE.
     OtherTransport,
+    /// The server rejected the request for its stream of HTTP+SSE. The detail says what to do.
+    StreamRejected,
+    /// The server does not serve the host name (HTTP 421).
+    Misdirected,
     /// The server answered a request of the gateway's own with 429 or 503. The detail is its reason,
     /// which the agent gets too.
     Busy {
@@ -467,6 +471,25 @@ impl ErrorKind {
         }
     }
 
+    pub(crate) fn busy_status(self) -> Option<::http::StatusCode> {
+        let Self::Busy { is_throttling, .. } = self else {
+            return None;
+        };
+        Some(if is_throttling {
+            ::http::StatusCode::TOO_MANY_REQUESTS
+        } else {
+            ::http::StatusCode::SERVICE_UNAVAILABLE
+        })
+    }
+
+    /// Whether it is [`Self::Protocol`], or one of its cases that have their own advice.
+    pub(crate) fn is_of_protocol(self) -> bool {
+        matches!(
+            self,
+            Self::Protocol | Self::StreamRejected | Self::Misdirected
+        )
+    }
+
     /// Whether the server lacks a good credential. It has executed nothing then.
     pub fn is_of_credentials(self) -> bool {
         matches!(self, Self::Credentials | Self::OAuth | Self::NotConnected)
@@ -477,7 +500,10 @@ impl ErrorKind {
         match self {
             ErrorKind::Connect | ErrorKind::Forbidden => "upstream_connect",
             ErrorKind::Timeout => "upstream_timeout",
-            ErrorKind::Protocol | ErrorKind::OtherTransport => "upstream_protocol",
+            ErrorKind::Protocol
+            | ErrorKind::OtherTransport
+            | ErrorKind::StreamRejected
+            | ErrorKind::Misdirected => "upstream_protocol",
             ErrorKind::Overloaded | ErrorKind::Descriptors => "overloaded",
             ErrorKind::SessionGone => "session_gone",
             ErrorKind::SessionEnded => "session_ended",

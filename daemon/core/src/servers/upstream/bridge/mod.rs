@@ -266,6 +266,7 @@ impl Bridge {
 impl Drop for Bridge {
     fn drop(&mut self) {
         self.end();
+        self.list_changes.note_end_of_bridge(self.number);
     }
 }
 
