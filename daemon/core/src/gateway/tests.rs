@@ -1,5 +1,7 @@
 //! The gateway without a socket: requests go in, replies come out.
 
+mod ends;
+
 use super::*;
 use crate::{
     audit::Audit,
@@ -60,7 +62,11 @@ pub(crate) fn view(bounds: Bounds) -> View {
 }
 
 fn view_with(policy: Option<Policy>, bounds: Bounds) -> View {
-    let target = HttpTarget::new("http://127.0.0.1:9/mcp".parse().unwrap(), Vec::new(), None);
+    view_of("http://127.0.0.1:9/mcp", policy, bounds)
+}
+
+fn view_of(url: &str, policy: Option<Policy>, bounds: Bounds) -> View {
+    let target = HttpTarget::new(url.parse().unwrap(), Vec::new(), None);
     let server = Server {
         name: proto::id::ServerName::new("s"),
         origin: DefinedIn::File,
@@ -109,7 +115,7 @@ fn worker(bounds: Bounds) -> Rc<Worker> {
         Audit::start(AuditSettings { sink, queue: 1_024 }, None).unwrap(),
         metrics,
         stdio.clone(),
-        crate::state::peers::Peers::none(),
+        crate::state::peers::Peers::in_memory(),
         crate::base::seal::Sealer::new(&proto::limit::HashKey(Default::default())),
     );
     shared.views.activate(view(bounds).into());

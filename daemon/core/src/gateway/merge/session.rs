@@ -15,7 +15,7 @@ use crate::{
     },
     servers::{
         catalog::LIST_WAIT,
-        sessions::Session,
+        sessions::{Session, Slot},
         upstream::{
             messages::Messages,
             pages::{ListEnd, PageFailure, follow, page_in},
@@ -29,7 +29,7 @@ use proto::{
     scan::{self, Envelope, Object},
 };
 use serde_json::json;
-use std::rc::Rc;
+use std::{rc::Rc, sync::Arc};
 use tokio::time::timeout;
 
 /// The session needs the connection to `params.server` on which it has listed. `params.calls` says
@@ -218,18 +218,18 @@ async fn move_to_own(members: &Members<'_>, binding: &Binding) {
 }
 
 /// Finds out whether the session has a connection to this server that this node does not know.
-pub async fn look_for_own(members: &Members<'_>, binding: &Binding) {
-    if let Some(session) = &members.client.session
-        && let Some(context) = members.context_at(&binding.server.name)
-        && let Some(access) = members.worker.access(&context.caller, &context.view.bounds)
-    {
-        members
-            .worker
-            .shared
-            .sessions
-            .look_for_own(session, &access)
-            .await;
-    }
+pub async fn look_for_own(members: &Members<'_>, binding: &Binding) -> Option<Arc<Slot>> {
+    let session = members.client.session.as_ref()?;
+    let context = members.context_at(&binding.server.name)?;
+    let access = members
+        .worker
+        .access(&context.caller, &context.view.bounds)?;
+    members
+        .worker
+        .shared
+        .sessions
+        .own_slot(session, &access)
+        .await
 }
 
 /// The servers to which the session has connections of its own.
@@ -354,7 +354,8 @@ async fn tasks_at(
 
 /// Ends the session and its connections, on all nodes.
 pub async fn end(members: &Members<'_>) {
-    called(members).await;
+    // Noting the end takes a slot, for which a full table would forget these.
+    let _slots = join_all(members.bindings().map(|own| look_for_own(members, own))).await;
     let ended = mcp::notification(ENDED, &json!({})).into();
     tokio::join!(end_here(members, true), tell_nodes(members, &ended));
 }

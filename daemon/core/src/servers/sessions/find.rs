@@ -106,6 +106,7 @@ impl Sessions {
         }
         slot.confirm(&mut state, &self.peers, access.bounds.session_life);
         let server_route = match &state.held {
+            _ if state.phase() == Phase::Ended => return Some(Whereabouts::Ended),
             Some(held) if held.takes_calls() => ServerRoute {
                 generation: held.generation,
                 ..ServerRoute::over(held.link.clone())
@@ -312,6 +313,11 @@ impl Sessions {
             && slot
                 .change_usage(usage, Usage::Used, &self.peers, life)
                 .await;
+        if !is_first && usage == Usage::Restarted {
+            // A client may have begun anew meanwhile, and this call gives it something to lose.
+            slot.change_usage(Usage::Unused, Usage::Used, &self.peers, life)
+                .await;
+        }
         !(is_first && usage == Usage::Restarted)
     }
 }

@@ -89,17 +89,34 @@ impl Sessions {
 
     /// Asks the ledger for a connection that another node has opened, or this one before a restart.
     pub async fn look_for_own(&self, session: &Session, access: &Access<'_>) {
-        let may_exist = self.peers.are_possible() || !access.holds_sessions();
-        if !may_exist || !self.may_connect(session, access) {
-            return;
-        }
+        self.own_slot(session, access).await;
+    }
+
+    /// The session's slot at this server, after that look. A slot that is held is not forgotten.
+    pub(crate) async fn own_slot(
+        &self,
+        session: &Session,
+        access: &Access<'_>,
+    ) -> Option<Arc<Slot>> {
         let owner = ConnectionOwner::Member(session, &[]);
-        let key = location_key(access.grant, owner.key(access));
-        if !self.witnessed.lacks_record(session, key.id) && self.peers.location(key).await.is_some()
+        let id = access.last_key.of(session, access.server.scope());
+        let known = self.slots.get(&id).map(|slot| slot.clone());
+        let may_exist = self.peers.are_possible() || !access.holds_sessions();
+        if !may_exist
+            || !self.may_connect(session, access)
+            || self.witnessed.lacks_record(session, id)
+            || self
+                .peers
+                .location(location_key(access.grant, id))
+                .await
+                .is_none()
         {
-            self.current(owner, access).await;
-            self.tell_streams(session);
+            return known;
         }
+        let slot = self.slot(owner, access);
+        self.current(owner, access).await;
+        self.tell_streams(session);
+        Some(slot)
     }
 
     /// Changes whenever the session gets another connection of its own or a message for its stream, and when it ends.
@@ -190,8 +207,8 @@ impl Sessions {
         let (version, id) = match location {
             Some(Location::Negotiated(_, version, id)) => (version, id.filter(|_| tells_server)),
             Some(Location::Node(node, id)) if node == self.peers.own() => (LEGACY[0], id),
-            Some(Location::Node(..) | Location::Server(_) | Location::Ledger | Location::Ended)
-            | None => return,
+            Some(Location::Node(..)) => return slot.state().end(),
+            Some(Location::Server(_) | Location::Ledger | Location::Ended) | None => return,
         };
         self.close(&slot).await;
         drop(turn);
@@ -281,6 +298,7 @@ impl Sessions {
         let slot = self.session_slot(session, owner, endpoint);
         slot.state().set(Located::ended());
         self.witnessed.end(session);
+        self.forget_lists(session.key);
         self.tell_streams(session);
         if let Some(life) = life {
             slot.write(Located::ended(), &self.peers, life).await;

@@ -43,7 +43,8 @@ use crate::{
         view::{Server, State, Transport, View},
     },
     servers::upstream::{
-        Connection, Context, DefinitionKeeper, Error, ListChanges, Profile, Upstreams,
+        Connection, Context, DefinitionKeeper, EndedConnection, Error, ListChanges, Profile,
+        Upstreams,
     },
     state::peers::Peers,
 };
@@ -301,6 +302,7 @@ impl Sessions {
     fn slot(&self, owner: ConnectionOwner<'_>, access: &Access<'_>) -> Arc<Slot> {
         let owner = owner.at(access);
         let id = owner.key(access);
+        let has_ended = matches!(owner, ConnectionOwner::Member(own, _) if self.has_ended(own));
         self.slot_or(id, || {
             let name = match owner {
                 ConnectionOwner::Session(session) | ConnectionOwner::Member(session, _) => {
@@ -310,11 +312,14 @@ impl Sessions {
             };
             let location = owner.location().cloned();
             let member = owner.session().filter(|_| location.is_none());
-            let state = if self.moved.may_have(owner, access) {
+            let mut state = if self.moved.may_have(owner, access) {
                 SlotState::doubtful(location)
             } else {
                 SlotState::new(location)
             };
+            if has_ended {
+                state.end();
+            }
             Slot {
                 end_key: member.map(|session| location_key(access.session_owner, session.key)),
                 grant: (id != hash(&[access.server.name.as_bytes()])).then(|| access.grant.clone()),
@@ -327,7 +332,7 @@ impl Sessions {
     }
 
     fn slot_or(&self, id: u64, new: impl FnOnce() -> Slot) -> Arc<Slot> {
-        if self.slots.len() >= self.occupancy.held.in_use() + REMEMBERED_MAX {
+        if self.free_slots() == 0 {
             self.forget();
         }
         self.slots.entry(id).or_insert_with(|| new().into()).clone()
@@ -401,6 +406,13 @@ impl Sessions {
             }
         };
         futures_util::future::join(self.close(&slot), recording).await;
+        self.forget_lists(slot.key.id);
+    }
+
+    fn forget_lists(&self, session_key: u64) {
+        if let Some(keeper) = &self.keeper {
+            keeper.note_end(EndedConnection::Session(session_key));
+        }
     }
 
     /// Ends a session on this node, and waits for its process.
@@ -441,10 +453,7 @@ impl Sessions {
                 && idle >= view.bounds.session_idle
                 && matches!(state.location(), Some(Location::Node(node, _)) if *node == self.peers.own())
             {
-                // Whoever comes after this long is taken for a new client, which has nothing to lose.
-                state.replace_usage(Usage::Used, Usage::Presumed);
                 state.listers = listers::Listers::Unknown;
-                state.replace_usage(Usage::Restarted, Usage::Unused);
             }
             if state.holds_any() {
                 let is_allowed = (slot.grant.iter()).all(|grant| has_access(grant, &slot.server));
@@ -462,7 +471,9 @@ impl Sessions {
                     .or_default()
                     .push((state.used, *id));
             }
-            is_needed || idle < view.bounds.session_life
+            // At an endpoint for several servers, one slot remembers the end for all of them.
+            let is_spent = slot.end_key.is_some() && state.phase() == life::Phase::Ended;
+            is_needed || !is_spent && idle < view.bounds.session_life
         });
         for mut slots in dormant
             .into_values()
@@ -496,7 +507,12 @@ impl Sessions {
         self.occupancy.held.in_use()
     }
 
-    /// Those, by server and grant.
+    /// How many more slots fit before some are forgotten.
+    pub(crate) fn free_slots(&self) -> usize {
+        (self.count_held() + REMEMBERED_MAX).saturating_sub(self.slots.len())
+    }
+
+    /// Those that hold something, by server and grant.
     pub fn rows(&self) -> Vec<SessionRow> {
         let rows = self.slots.iter().filter_map(|slot| {
             let state = slot.state();

@@ -270,6 +270,12 @@ impl SlotState {
         self.confirm_at = None;
     }
 
+    /// Notes that its client has ended it. The location stays until the server has been told.
+    pub(super) fn end(&mut self) {
+        self.hold(None, Event::Deleted);
+        self.confirm_at = None;
+    }
+
     /// Takes over what the ledger has, if that is news. A change that it never received stays.
     fn adopt(&mut self, recorded: Arc<[u8]>) {
         if self.recorded.as_ref() != Some(&recorded)
@@ -329,9 +335,7 @@ impl Slot {
             return;
         }
         let reply = peers.try_location(self.key).await;
-        if matches!(reply, Some(Some(_))) && self.read_end(peers).await {
-            return;
-        }
+        let has_ended = matches!(reply, Some(Some(_))) && self.has_client_ended(peers).await;
         let mut state = self.state();
         let was_doubtful = state.phase == Phase::Doubtful;
         state.note(Event::Checked);
@@ -342,19 +346,18 @@ impl Slot {
             None if was_doubtful => state.confirm_at = Some(clock::instant() + CONFIRM_SOON),
             Some(None) | None => {}
         }
+        if has_ended {
+            state.end();
+        }
     }
 
     /// Returns whether the client has ended its session at an endpoint for several servers. One
     /// record says so for all of them, and their locations stay in the ledger until they expire.
-    async fn read_end(&self, peers: &Peers) -> bool {
-        let has_ended = match self.end_key {
+    async fn has_client_ended(&self, peers: &Peers) -> bool {
+        match self.end_key {
             Some(key) => is_end_recorded(key, peers).await,
             None => false,
-        };
-        if has_ended {
-            self.state().set_unrecorded(Located::ended());
         }
-        has_ended
     }
 
     /// Notes a first call of a tool that the ledger has recorded in advance. `false`: it has not.
@@ -423,9 +426,11 @@ impl Slot {
         let (slot, peers) = (self.clone(), peers.clone());
         spawn(async move {
             let _turn = slot.turn.lock().await;
-            let is_unrecorded = slot.state().phase == Phase::Listing && !peers.are_possible();
-            if is_unrecorded || slot.read_end(&peers).await {
+            if slot.state().phase == Phase::Listing && !peers.are_possible() {
                 return;
+            }
+            if slot.has_client_ended(&peers).await {
+                return slot.state().end();
             }
             let located = slot.state().located.clone();
             if let Some(located) = located.filter(|located| located.location != Location::Ledger) {
