@@ -4,6 +4,7 @@
 
 use crate::{
     base::{clock, tasks::spawn_local},
+    net::http_client::PoolUser,
     servers::{
         sessions::ServerLink,
         upstream::{
@@ -45,6 +46,7 @@ struct Round {
     link: ServerLink,
     call: Call,
     requester: Rc<dyn Fn() -> Requester>,
+    user: PoolUser,
     context: Context,
     events: mpsc::Sender<Result<Bytes, Error>>,
 }
@@ -84,7 +86,12 @@ impl Rounds {
     }
 
     /// The body of the next round, if the server has asked for input. Dropping it ends the round.
-    pub fn next(&mut self, requester: Rc<dyn Fn() -> Requester>, context: Context) -> Option<Body> {
+    pub fn next(
+        &mut self,
+        requester: Rc<dyn Fn() -> Requester>,
+        user: PoolUser,
+        context: Context,
+    ) -> Option<Body> {
         let question = self.question.take()?;
         self.count += 1;
         let is_last = self.count == ROUNDS_MAX;
@@ -93,6 +100,7 @@ impl Rounds {
             link: self.link.clone(),
             call: self.call.clone(),
             requester,
+            user,
             context,
             events,
         };
@@ -201,7 +209,7 @@ impl Round {
             ServerLink::Direct(connection) => {
                 connection
                     .call_for(
-                        context.pool_user(),
+                        self.user,
                         &context.upstreams,
                         call,
                         &context.bounds,

@@ -245,5 +245,6 @@ pub fn next_round(exchange: &mut Exchange) -> Option<Body> {
     rounds.question.as_ref()?;
     rounds.stay_at(address);
     let requester = outgoing::translated_requester(&exchange.decision);
-    rounds.next(Rc::new(requester), exchange.decision.context())
+    let user = exchange.decision.pool_user();
+    rounds.next(Rc::new(requester), user, exchange.decision.context())
 }

@@ -126,8 +126,8 @@ fn settle(failure: Failure, exchange: &mut Exchange) -> Forwarded {
             );
             let is_quotation = matches!(error.kind, ErrorKind::Busy { .. });
             // No mask has searched a busy server's own words, which follow its status.
-            let status = error.detail.split(':').next().filter(|_| is_quotation);
-            let detail = status.unwrap_or(&error.detail);
+            let status = error.kind.busy_status().map(|status| status.to_string());
+            let detail = status.as_ref().unwrap_or(&error.detail);
             tracing::info!(target: LOG, %request, %server, kind = error.kind.label(), %detail, "upstream failed");
             exchange.recorder.explain(error.kind.label(), &error.detail);
             let mut reply = LocalReply::upstream(&error, id.as_deref());
@@ -249,7 +249,7 @@ async fn send(
         return Err(Failure::Cancelled);
     }
     let upstreams = &worker.upstreams;
-    let user = (&decision.caller.bytes).into();
+    let user = decision.pool_user();
     let (connection, reply) = match exchange.resources.outgoing.take() {
         Some(Outgoing::Call(connection, call)) => {
             let reply = connection
