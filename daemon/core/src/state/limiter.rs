@@ -222,6 +222,15 @@ impl Limiter {
         }
     }
 
+    /// Requests the leases for which these charges would wait. Nothing is taken.
+    pub(crate) fn request_ahead(&self, charges: &[Charge<'_>], now: Now) {
+        if self.directory.is_none() && !self.shared.closed.load(Ordering::Acquire) {
+            for charge in charges {
+                waiting::request_ahead(&self.shared, charge, now);
+            }
+        }
+    }
+
     /// Takes all charges or none, in this order. Waits at most once, for a bounded time, and only if quota must be
     /// leased.
     ///

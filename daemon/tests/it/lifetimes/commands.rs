@@ -2,7 +2,13 @@
 
 use super::simulation_unless_binary;
 use serde_json::{Value, json};
-use std::time::Duration;
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::SeqCst},
+    },
+    time::Duration,
+};
 use support::{
     calls::{config, names, only},
     *,
@@ -53,7 +59,7 @@ fn a_visit_takes_at_most_twelve_commands_and_a_first_call_one_commit() {
     };
 
     // A node has allowances from the minute after its first call. Before that, a counter's first
-    // call also waits for a lease.
+    // call also needs a lease.
     visit(&tokens[0]);
     poll(Duration::from_millis(60_000 - unix_ms() % 60_000), || {
         None::<()>
@@ -66,4 +72,42 @@ fn a_visit_takes_at_most_twelve_commands_and_a_first_call_one_commit() {
     println!("{commands} commands; commits during each call: {commits:?}");
     assert!(before > 0 && syncs() > 0, "the metrics count nothing");
     assert!(commands <= 12 && commits.iter().all(|commits| *commits <= 1));
+}
+
+#[test]
+fn a_first_call_gets_its_leases_while_its_session_is_opened_and_is_charged_once() {
+    let _simulation = simulation_unless_binary();
+    let limit = |counter, max| json!({ "counter": counter, "window": "366d", "max": max });
+    let tools = json!({
+        "echo": { "limits": [limit("some", 10_000), limit("many", 20_000)] },
+        "other": { "limits": [limit("few", 2)] },
+    });
+    let is_held = Arc::new(AtomicBool::new(false));
+    let holds = is_held.clone();
+    let server = legacy_server::Server::start(move |request| {
+        eventually("it may answer", || !holds.load(SeqCst));
+        legacy_server::ordinary_with(request, "\r\nmcp-session-id: 1")
+    });
+    let token = new_token();
+    let servers = json!({ "s": { "url": server.url() } });
+    let gate = Gate::start(&config(&servers, &tools, &[&token]));
+    let [first, second] = [(); 2].map(|()| {
+        let mut client = gate.client("", &token);
+        client.initialize("2025-11-25");
+        client.legacy("tools/list", json!({}));
+        client
+    });
+    let denials = [(); 3].map(|()| first.legacy_call("s_other", json!({})).denial());
+    assert_eq!(denials, [None, None, Some("limit".into())]);
+
+    // The first agent has taken the session that listed, so the second needs a new one.
+    is_held.store(true, SeqCst);
+    let call = setups::own_reply::request(&json!(1), "tools/call", json!({ "name": "s_echo" }));
+    let pending = Pending::send(second.address, second.bytes("POST", &[], call.as_bytes()));
+    poll(SETTLING, || None::<()>);
+    let syncs = || metric(&gate, "tollgate_raft_fsync_seconds_count");
+    let before = syncs();
+    is_held.store(false, SeqCst);
+    assert_eq!(calls::text(&pending.reply().message()), "done");
+    assert_eq!(syncs() - before, 1);
 }

@@ -25,7 +25,10 @@ use crate::{
 use bytes::{Buf, Bytes, BytesMut};
 use http::Method;
 use proto::{
+    admit::{self, Subject},
     http1::FieldName,
+    mcp::Era,
+    policy::Verdict,
     scan::{Envelope, unprefix::Unprefixing},
 };
 use std::rc::Rc;
@@ -159,6 +162,7 @@ impl FirstCall {
         )
         .is_err();
         if !is_stopped && message.request_id().is_some() && context.permit.is_some() {
+            self.request_leases(worker, context, message);
             session::claim_listing(
                 worker,
                 &self.endpoint,
@@ -189,6 +193,35 @@ impl FirstCall {
         )
         .await;
         next
+    }
+
+    /// Lets the ledger commit the call's leases while it records the connection. The verdict here
+    /// only predicts the charges: the decision that follows takes them.
+    fn request_leases(&self, worker: &Worker, context: &RequestContext, message: &Envelope<'_>) {
+        let caller = &context.caller;
+        let limiter = &worker.shared.limiter;
+        // Another node may hold the process, and would then need that quota.
+        let is_decided_here = !worker.shared.peers.are_possible()
+            || (worker.access(caller, &context.view.bounds))
+                .is_some_and(|own| !own.holds_sessions());
+        let binding = caller.grant.servers.get(&caller.server);
+        let Some(binding) = binding.filter(|_| is_decided_here) else {
+            return;
+        };
+        let session_name = self.session.name.text();
+        let payer = admit::Caller {
+            grant: caller.owner(),
+            keys: None,
+            session: Some(&session_name),
+            types: None,
+            unix_ms: context.now.unix_ms,
+        };
+        if let Ok(subject) = Subject::of(message, Era::Legacy, None, &[])
+            && let Verdict::Admit { charges, .. } =
+                admit::admit(&subject, binding.policy.as_deref(), &payer, limiter.usage())
+        {
+            limiter.request_ahead(&charges, context.now);
+        }
     }
 }
 

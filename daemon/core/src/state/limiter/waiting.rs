@@ -53,6 +53,31 @@ pub(super) async fn wait_for_quota(
     }
 }
 
+/// Begins a wait and leaves it at once. The holder keeps such a lease for the call's next try.
+pub(super) fn request_ahead(shared: &Arc<LimiterState>, charge: &Charge<'_>, now: Now) {
+    let limit = charge.limit;
+    let Kind::Rate(window) = limit.kind else {
+        return;
+    };
+    let has_allowance = limit.takes_allowances()
+        && (shared.allowance(&rate::subject(charge, window), now)).is_some();
+    // A call that is denied after all must not use up a place among the values of a key.
+    if has_allowance || limit.has_key || !(1..=limit.max).contains(&charge.amount) {
+        return;
+    }
+    let latest = clock::tokio_instant() + shared.patience();
+    if let Ok(counter) = shared.counter(charge, now)
+        && let Some(rate) = counter.as_rate()
+        && (rate.bucket.remaining() < charge.amount
+            || rate.bucket.span().deadline_ns <= now.boot_ns)
+        && let Ok(ticket) = begin(shared, &counter, rate, charge, (latest, now))
+    {
+        let mut inner = rate.lock();
+        inner.holder.roll_back(&rate.bucket, ticket, now);
+        counter.schedule_return(rate, &inner);
+    }
+}
+
 enum NotAdmitted {
     Denied(QuotaDenial),
     Waits(Waiting),
