@@ -138,15 +138,8 @@ pub async fn decide(
         }
         rarely(|| checks.own_tasks()).await?;
     }
-    let has_param_headers = match (message.target.translates(era)
-        || (message.prepared).is_some_and(|prepared| prepared.has_new_arguments)
-            && era == Era::Modern)
-        && envelope.method == "tools/call"
-    {
-        true => outgoing::has_param_headers(shared, caller, envelope),
-        false => Some(false),
-    };
-    if has_param_headers.is_none()
+    let param_plan = outgoing::plan_param_headers(shared, context, message);
+    if param_plan.needs_list
         && let Some(connection) = direct
         && let Some(access) = worker.access(caller, &view.bounds)
     {
@@ -176,7 +169,7 @@ pub async fn decide(
         message,
         (binding, view),
         admission,
-        has_param_headers != Some(false),
+        param_plan.source,
         recorder,
     )?;
     if let Some(working) = working {
