@@ -2,7 +2,6 @@
 
 use super::suggestions;
 use crate::{
-    admit::target_of,
     mask::{DeclaredHandles, FindCounts, Mask, MaskSide},
     mcp::{DefinitionKind, overrides::ToolOverrides},
     policy::{
@@ -39,7 +38,7 @@ pub enum ResponseKind {
 }
 
 impl ResponseKind {
-    pub fn of_request(request: &Envelope<'_>) -> Self {
+    pub fn of_request(request: &Envelope<'_>, target: Option<Target<'_>>) -> Self {
         if request.method == "completion/complete"
             && let Some(params) = request.params
             && spelled_like(Value::new(params), "ref")
@@ -48,7 +47,7 @@ impl ResponseKind {
             let fits = params.len() <= suggestions::BYTES_MAX;
             return Self::Suggestions(fits.then(|| params.into()));
         }
-        Self::of(request.method, target_of(request))
+        Self::of(request.method, target)
     }
 
     pub fn of(method: &str, target: Option<Target<'_>>) -> Self {

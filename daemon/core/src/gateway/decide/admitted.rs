@@ -36,6 +36,7 @@ use crate::{
 };
 use bytes::Bytes;
 use proto::{
+    admit::target_of,
     held::ForwardedCall,
     http1::{FieldName, Fields},
     id::RequestId,
@@ -178,7 +179,7 @@ impl Admitted {
             decision, progress, ..
         } = &mut admitted;
         if view.rules.any || !calls_tool {
-            let response = ResponseKind::of_request(envelope);
+            let response = ResponseKind::of_request(envelope, target_of(envelope));
             reply_rules::apply(decision, progress, &binding.server, response);
         }
         if let Some(session) = decision.session_key().filter(|_| answers_user(envelope)) {
