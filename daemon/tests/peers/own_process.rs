@@ -200,7 +200,6 @@ fn after_a_pause_only_a_client_that_had_state_is_told_and_one_that_listens_keeps
         eventually("idle processes end", || !runs(pids[1]) && !runs(pids[2]));
     }
     for (who, listener, _stream, silent, job, pids) in clients {
-        assert_eq!(job.modern("server/discover", json!({})).status, 200);
         assert_ne!(process(&job, &who, json!({})), pids[2]);
         process(&askable(job), &who, json!({}));
         assert_eq!(process(&listener, &who, json!({})), pids[0]);

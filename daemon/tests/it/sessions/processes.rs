@@ -112,11 +112,20 @@ fn a_client_without_a_session_is_told_of_a_lost_process_after_a_pause_unless_it_
             world.config
         ));
         let client = gate.client(endpoint, &world.token);
-        for (first, is_told) in [("tools/list", true), ("server/discover", false)] {
+        // Until a client has begun with `server/discover`, the callers may be separate scripts.
+        for (first, is_told) in [
+            (None, false),
+            (Some("server/discover"), false),
+            (Some("tools/list"), true),
+            (None, true),
+            (Some("server/discover"), false),
+        ] {
             process(&client, tool, json!({}));
             pause(Duration::from_secs(18));
             eventually("the idle process ends", || gate.commands().is_empty());
-            assert_eq!(client.modern(first, json!({})).status, 200);
+            if let Some(method) = first {
+                assert_eq!(client.modern(method, json!({})).status, 200);
+            }
             let answer = text(&client.call(tool, json!({})).message());
             assert_eq!(answer.starts_with(nodes::RESTARTED), is_told, "{answer}");
         }

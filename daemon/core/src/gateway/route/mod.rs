@@ -507,8 +507,10 @@ async fn find(
                 None | Some("subscriptions/listen") => {
                     sessions.note_stream(owner, &access, &mut server_route)
                 }
-                // A list shows no new client: agents list between calls, and so does the gateway.
-                Some("server/discover") if access.is_for_modern_client => {
+                Some(method @ ("server/discover" | "tools/list"))
+                    if access.is_for_modern_client
+                        && sessions.is_newcomer(owner, &access, method) =>
+                {
                     sessions
                         .begin_anew(&server_route, access.bounds.session_life)
                         .await;

@@ -10,7 +10,7 @@ use super::{
     life::{Event, Phase},
     open::{Opener, Outcome},
     renewal,
-    slot::{Interest, Presence, ServerLink, Slot},
+    slot::{Interest, Newcomers, Presence, ServerLink, Slot},
 };
 use crate::{
     base::{clock, permit::Permit},
@@ -292,6 +292,22 @@ impl Sessions {
         if matches!(state.location(), Some(Location::Node(holder, _)) if *holder == node) {
             state.note(Event::Missed);
         }
+    }
+
+    /// Notes a Modern client's `server/discover` or list, and returns whether the client is new.
+    pub(crate) fn is_newcomer(
+        &self,
+        owner: ConnectionOwner<'_>,
+        access: &Access<'_>,
+        method: &str,
+    ) -> bool {
+        let slot = self.slot(owner, access);
+        let mut state = slot.state();
+        if method == "server/discover" {
+            state.newcomers = Newcomers::Announced;
+            return true;
+        }
+        state.newcomers == Newcomers::Guessed
     }
 
     /// Notes that a client begins on a shared connection. The next call is likely its own, and it has lost nothing.

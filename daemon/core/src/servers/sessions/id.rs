@@ -88,7 +88,7 @@ pub(super) enum Usage {
     /// There was one, and the agent has not been told.
     Restarted,
     /// The ledger says `Used`, but this node knows that nobody would lose anything: the first call
-    /// is still to be sent.
+    /// is still to be sent, or the last caller is long gone.
     Presumed,
 }
 

@@ -454,6 +454,10 @@ impl Sessions {
                 && matches!(state.location(), Some(Location::Node(node, _)) if *node == self.peers.own())
             {
                 state.listers = listers::Listers::Unknown;
+                if state.newcomers == slot::Newcomers::Guessed {
+                    state.replace_usage(Usage::Used, Usage::Presumed);
+                    state.replace_usage(Usage::Restarted, Usage::Unused);
+                }
             }
             if state.holds_any() {
                 let is_allowed = (slot.grant.iter()).all(|grant| has_access(grant, &slot.server));

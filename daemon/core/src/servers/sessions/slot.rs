@@ -147,10 +147,20 @@ pub(super) struct SlotState {
     pub(super) settings: Option<Box<KnownSettings>>,
     pub(super) interest: Interest,
     pub(super) listers: Listers,
+    pub(super) newcomers: Newcomers,
     /// Which lists of `LIST_CHANGES` its server may offer.
     pub(super) offered_lists: [bool; 3],
     /// Those that may have changed with a renewal, until a stream has told the client.
     pub(super) unannounced_lists: [bool; 3],
+}
+
+/// How a new client of a shared connection is recognised. It is not told of an earlier one's loss.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Newcomers {
+    /// By a list or a long pause. Otherwise a script that calls once an hour would never succeed.
+    Guessed,
+    /// Only by `server/discover`, with which its clients begin.
+    Announced,
 }
 
 impl SlotState {
@@ -170,6 +180,7 @@ impl SlotState {
             settings: None,
             interest: Interest::Lists,
             listers: Listers::Unknown,
+            newcomers: Newcomers::Guessed,
             offered_lists: [true; 3],
             unannounced_lists: [false; 3],
         }
