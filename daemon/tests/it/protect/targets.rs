@@ -66,7 +66,7 @@ fn an_exception_is_for_the_last_start_in_the_place_where_it_is_given() {
         assert_eq!(deletions(), ["approval"; 2]);
         assert_says(
             &laptop.answering("y", ALLOW).unwrap(),
-            "latest start in ~/shop",
+            "last started in ~/shop",
         );
         assert_eq!(deletions(), ["runs", "approval"], "{file}");
         assert_says(
@@ -105,6 +105,20 @@ fn an_exception_of_a_users_command_keeps_to_its_folder_whatever_its_values_look_
             "{path}"
         );
         assert_says(&question, "~/shop, and holds there");
+    }
+}
+
+#[test]
+fn protecting_again_names_the_exceptions_that_hold_again() {
+    for file in [SHOP, OF_USER] {
+        let laptop = with_database(file, "tests");
+        let deletion = || deletion_at(&laptop, file, "home/shop", "tests");
+        assert_eq!(deletion(), "approval");
+        laptop.answering("y", ALLOW).unwrap();
+        laptop.protect("--undo --yes").unwrap();
+        let plan = laptop.protect("--yes").unwrap();
+        assert_eq!(deletion(), "runs");
+        assert_says(&plan, "which --revoke removes: delete_customer");
     }
 }
 

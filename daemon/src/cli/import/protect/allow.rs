@@ -173,9 +173,9 @@ fn reach(setup: &StartedSetup) -> String {
     } else if setup.project.is_some() || setup.target.folder.is_some() {
         "there and in its worktrees"
     } else {
-        "in every project that has them"
+        "wherever it starts with the same URL and variables"
     };
-    format!("This is for the values of the latest start in {folder}, and holds {extent}.")
+    format!("This is for the server as it last started in {folder}, and holds {extent}.")
 }
 
 /// An exception of the first format has no client.

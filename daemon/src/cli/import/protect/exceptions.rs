@@ -60,8 +60,17 @@ struct FirstException {
     command: String,
 }
 
-/// What was excepted for an entry, and no longer is.
-pub(super) fn lapsed(registry: &Registry, entry: &LocatedEntry, found: &Membership) -> Vec<String> {
+/// What is excepted for an entry, and what no longer is.
+pub(super) struct EntryExceptions {
+    pub holding: Vec<String>,
+    pub lapsed: Vec<String>,
+}
+
+pub(super) fn of_entry(
+    registry: &Registry,
+    entry: &LocatedEntry,
+    found: &Membership,
+) -> EntryExceptions {
     let mut given = BTreeSet::new();
     let mut holding = BTreeSet::new();
     let setups = registry.last_setups(entry, found);
@@ -77,7 +86,10 @@ pub(super) fn lapsed(registry: &Registry, entry: &LocatedEntry, found: &Membersh
             }
         }
     }
-    given.difference(&holding).cloned().collect()
+    EntryExceptions {
+        lapsed: given.difference(&holding).cloned().collect(),
+        holding: Vec::from_iter(holding),
+    }
 }
 
 impl StoredException {

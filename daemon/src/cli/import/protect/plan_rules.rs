@@ -48,7 +48,15 @@ impl Plan {
         }
         row.policy = Some(policies.remove(0));
         row.other_policies = policies;
-        row.lapsed_exceptions = exceptions::lapsed(registry, entry, &found);
+        let exceptions = exceptions::of_entry(registry, entry, &found);
+        if !exceptions.holding.is_empty() {
+            self.remarks.push(format!(
+                "{name} ({}) keeps these exceptions, which --revoke removes: {}",
+                row.client,
+                exceptions.holding.join("; ")
+            ));
+        }
+        row.lapsed_exceptions = exceptions.lapsed;
         self.remarks.extend(row.lapsed_exceptions.iter().map(|tool| {
             format!(
                 "the exception for {name}/{tool} has lapsed, because it was given for another command, URL, variable or clone: \

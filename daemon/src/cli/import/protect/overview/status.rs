@@ -130,7 +130,7 @@ impl Protection {
         });
         let heading = ["SERVER", "EXCEPTION", "STATE", "CLIENT", "PROJECT"];
         format!(
-            "Exceptions (`tollgate protect --revoke SERVER/TOOL` removes one):\n{}",
+            "Exceptions (`tollgate protect --revoke SERVER/TOOL` removes one in all folders):\n{}",
             table(&heading, &[], rows)
         )
     }
