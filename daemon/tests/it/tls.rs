@@ -206,6 +206,22 @@ fn frame(kind: u8, flags: u8, stream: u32, payload: &[u8]) -> Vec<u8> {
     frame
 }
 
+const DATA: u8 = 0;
+const HEADERS: u8 = 1;
+
+/// The payload of the next frame of this type.
+fn next_frame(stream: &mut impl Read, kind: u8) -> Vec<u8> {
+    loop {
+        let mut head = [0; 9];
+        stream.read_exact(&mut head).expect("the connection stands");
+        let mut payload = vec![0; u16::from_be_bytes([head[1], head[2]]).into()];
+        stream.read_exact(&mut payload).unwrap();
+        if head[3] == kind {
+            return payload;
+        }
+    }
+}
+
 /// A client's first bytes: its settings, and a request on stream 1.
 fn first(settings: &[u8], headers: &[(&str, &str)], body: &[u8]) -> Vec<u8> {
     let mut block = Vec::new();
@@ -406,14 +422,50 @@ fn a_cut_reaches_a_result_that_an_http2_client_does_not_take() {
     let mut stream = connect_with(&gate, &authority, None, &[b"h2"]).unwrap();
     let request = without_window(&head, body.as_bytes());
     stream.get_mut().write_all(&request).unwrap();
-    const HEADERS: u8 = 1;
-    let mut frame = [0; 9];
-    while frame[3] != HEADERS {
-        stream.read_exact(&mut frame).unwrap();
-        let length = u16::from_be_bytes([frame[1], frame[2]]);
-        stream.read_exact(&mut vec![0; length.into()]).unwrap();
-    }
+    next_frame(&mut stream, HEADERS);
     operator::done(&gate, &["stop", "all", "--cut", "--reason", "Drill"]);
     let line = &gate.audit(1, |line| line["tool"] == "big")[0];
     assert!(line["end"] == "cut" && line["code"] == "stopped", "{line}");
+}
+
+#[test]
+fn an_http2_connection_makes_room_only_once_its_short_reply_is_sent() {
+    let upstream = upstream();
+    let token = new_token();
+    let dir = tempfile::tempdir().unwrap();
+    let authority = authority("server");
+    write(dir.path(), &authority);
+    let config = config(&upstream.url(), dir.path(), &token, "");
+    let gate = Gate::start(&format!(
+        "{config}runtimes: 1\nbounds: {{ connections: 3 }}\n"
+    ));
+    let bearer = format!("Bearer {}", token.text);
+    let head = [
+        (":method", "POST"),
+        (":scheme", "https"),
+        (":authority", "localhost"),
+        (":path", "/mcp/s"),
+        ("authorization", &bearer),
+        ("accept", "application/json, text/event-stream"),
+        ("content-type", "application/json"),
+        ("mcp-protocol-version", "2026-07-28"),
+        ("mcp-method", "tools/call"),
+        ("mcp-name", "echo"),
+    ];
+    let body = Client::modern_body("tools/call", json!({ "name": "echo", "arguments": {} }));
+    let mut held = [0, 1, 2].map(|window| {
+        let mut stream = connect_with(&gate, &authority, None, &[b"h2"]).unwrap();
+        let request = first(&[0, 4, 0, 0, 0, window], &head, body.to_string().as_bytes());
+        stream.get_mut().write_all(&request).unwrap();
+        next_frame(&mut stream, if window == 0 { HEADERS } else { DATA });
+        stream
+    });
+    let has_room = || ask(&gate, &token, connect(&gate, &authority, None)).is_some();
+    assert!(!has_room());
+    let window_update = frame(8, 0, 1, &10_000_u32.to_be_bytes());
+    for stream in &mut held {
+        stream.get_mut().write_all(&window_update).unwrap();
+        assert!(String::from_utf8_lossy(&next_frame(stream, DATA)).contains("result"));
+    }
+    eventually("an idle one makes room", has_room);
 }

@@ -1,5 +1,5 @@
 //! Chooses the connection that makes room when there are too many: one that has shown no grant, or
-//! an idle one. A grant thus keeps only those with a call or a stream, which have their own bounds.
+//! an idle one. A grant thus keeps only those with a call, a stream or an unsent reply.
 
 use crate::lock;
 use std::{
@@ -43,7 +43,7 @@ pub struct Arrival {
     pub task: AbortHandle,
 }
 
-/// Whether a connection is serving a request of MCP.
+/// Whether a connection is serving a request of MCP, or has yet to send a reply.
 #[derive(Clone, Debug, Default)]
 pub struct BusyFlag(Arc<AtomicBool>);
 

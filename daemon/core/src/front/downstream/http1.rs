@@ -135,13 +135,11 @@ async fn requests(
             keep_alive,
         };
         let client = client.get_mut();
-        let is_short = response.body.is_short();
         let (mut reply, keep_alive) = client.begin_reply(response, to);
         end_of_turn().await;
         poll_fn(|cx| {
             let sent = client.poll_reply(cx, &mut reply);
-            // A short reply holds no permit of its grant, so it counts as sent.
-            connection.busy.set(sent.is_pending() && !is_short);
+            connection.busy.set(sent.is_pending());
             sent
         })
         .await?;

@@ -4,7 +4,7 @@ use super::{
     Failure,
     http::{ClientConnection, route},
     note_refusal,
-    timeout_io::{ActiveRequest, ConnectionActivity, ReplyReader, TimeoutIo},
+    timeout_io::{ActiveRequest, ConnectionActivity, ReplyReader, TimeoutIo, Unsent},
 };
 use crate::{
     base::{
@@ -15,7 +15,7 @@ use crate::{
     gateway::{Cut, ResponseBody},
     net::http_io::ByteStream,
 };
-use bytes::Bytes;
+use bytes::{Buf, Bytes};
 use http::{Request, Response};
 use http_body::{Body, Frame, SizeHint};
 use hyper::{body::Incoming, server::conn::http2::Builder, service::service_fn};
@@ -125,35 +125,61 @@ struct ClientBody {
     active: Option<ActiveRequest>,
     /// Of a reply that is not short.
     reader: Option<ReplyReader>,
+    unsent: Unsent,
+}
+
+/// A part of a body. hyper keeps it until the client's window has room, which outlasts the body.
+struct Chunk {
+    data: Bytes,
+    _unsent: Unsent,
+}
+
+impl Buf for Chunk {
+    fn remaining(&self) -> usize {
+        self.data.len()
+    }
+    fn chunk(&self) -> &[u8] {
+        &self.data
+    }
+    fn advance(&mut self, bytes: usize) {
+        self.data.advance(bytes);
+    }
 }
 
 impl ClientBody {
     fn new(mut body: ResponseBody, active: ActiveRequest) -> Self {
         body.detach();
-        // A short reply is as good as sent. A client that lets nothing through (an HTTP/2 window of zero) could keep its
-        // connection for ever otherwise.
+        let unsent = active.unsent();
+        // The idle timeout runs from a short reply on. A client that lets nothing through (an
+        // HTTP/2 window of zero) could keep its connection for ever otherwise.
         let active = Some(active).filter(|_| !body.is_short());
         let reader = active.as_ref().map(ActiveRequest::reader);
         Self {
             body,
             active,
             reader,
+            unsent,
         }
     }
 }
 
 impl Body for ClientBody {
-    type Data = Bytes;
+    type Data = Chunk;
     type Error = Cut;
 
     fn poll_frame(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, Self::Error>>> {
+    ) -> Poll<Option<Result<Frame<Chunk>, Self::Error>>> {
         if let Some(reader) = &self.reader {
             reader.reads();
         }
-        let frame = self.body.poll_data(cx).map_ok(Frame::data);
+        let frame = self.body.poll_data(cx).map_ok(|data| {
+            Frame::data(Chunk {
+                data,
+                _unsent: self.unsent.clone(),
+            })
+        });
         match &frame {
             Poll::Ready(Some(_)) => {
                 if let Some(reader) = &self.reader {

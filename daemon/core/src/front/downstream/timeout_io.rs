@@ -20,6 +20,7 @@ use tokio::{
 /// The requests that a connection is serving, or since when it serves none.
 pub struct ConnectionActivity {
     open: Cell<usize>,
+    unsent: Cell<usize>,
     busy: BusyFlag,
     idle_since: Cell<Instant>,
     has_served: Cell<bool>,
@@ -42,12 +43,43 @@ impl ConnectionActivity {
         Self {
             busy,
             open: Cell::new(0),
+            unsent: Cell::new(0),
             idle_since: Cell::new(clock::tokio_instant()),
             has_served: Cell::new(false),
             unread: RefCell::default(),
             replies: Cell::new(0),
             last: Cell::new(false),
         }
+    }
+
+    fn release_if_idle(&self) {
+        if self.open.get() == 0 && self.unsent.get() == 0 {
+            self.busy.set(false);
+        }
+    }
+}
+
+/// Held with bytes that are not written yet. It prevents an eviction, and delays no timeout.
+pub struct Unsent(Rc<ConnectionActivity>);
+
+impl Unsent {
+    fn new(activity: &Rc<ConnectionActivity>) -> Self {
+        activity.unsent.set(activity.unsent.get() + 1);
+        activity.busy.set(true);
+        Self(activity.clone())
+    }
+}
+
+impl Clone for Unsent {
+    fn clone(&self) -> Self {
+        Self::new(&self.0)
+    }
+}
+
+impl Drop for Unsent {
+    fn drop(&mut self) {
+        self.0.unsent.set(self.0.unsent.get() - 1);
+        self.0.release_if_idle();
     }
 }
 
@@ -96,6 +128,10 @@ impl ActiveRequest {
         Self(requests.clone())
     }
 
+    pub fn unsent(&self) -> Unsent {
+        Unsent::new(&self.0)
+    }
+
     pub fn reader(&self) -> ReplyReader {
         ReplyReader::new(&self.0)
     }
@@ -111,7 +147,7 @@ impl Drop for ActiveRequest {
         let open = self.0.open.get().saturating_sub(1);
         self.0.open.set(open);
         if open == 0 {
-            self.0.busy.set(false);
+            self.0.release_if_idle();
             // The alarm of a busy connection goes on: when it goes off, this is what it finds.
             self.0.idle_since.set(clock::tokio_instant());
         }
@@ -127,7 +163,7 @@ pub struct TimeoutIo<T> {
     /// When a busy connection is looked at again.
     look: Option<Instant>,
     reading: DeadlineTimer,
-    writing: Option<Pin<Box<Sleep>>>,
+    writing: Option<(Pin<Box<Sleep>>, Unsent)>,
 }
 
 impl<T> TimeoutIo<T> {
@@ -194,9 +230,9 @@ impl<T: AsyncWrite + Unpin> TimeoutIo<T> {
             self.writing = None;
             return done;
         }
-        let timer = self
+        let (timer, _) = self
             .writing
-            .get_or_insert_with(|| Box::pin(sleep(self.idle)));
+            .get_or_insert_with(|| (Box::pin(sleep(self.idle)), Unsent::new(&self.busy)));
         ready!(timer.as_mut().poll(cx));
         Poll::Ready(Err(io::Error::new(io::ErrorKind::TimedOut, UNREAD_REPLY)))
     }
