@@ -76,7 +76,10 @@ pub(super) async fn warn_of_running_calls(
     mut written: Written,
 ) -> Written {
     let (nodes, _) = ask(state, grant, written.version).await;
-    let warnings = nodes.remarks.iter();
+    let unheard = nodes.unheard.iter().map(|Unheard { node, why }| {
+        format!("{node} has not confirmed the change, so the grant's calls there may run on: {why}")
+    });
+    let warnings = unheard.chain(nodes.remarks);
     (written.remarks).extend(warnings.map(|warning| format!("warning: {warning}")));
     written
 }

@@ -4,7 +4,7 @@
 //! [`watch`] follows the views, whether a file or a command has changed them. The admin calls that create a grant or delete a
 //! server do not wait for it: they run `clear` and `of_server` themselves.
 
-use super::{AdminState, names::GrantLimit};
+use super::{AdminState, names::GrantLimit, uncancelled::await_cancellations};
 use crate::{
     clock,
     credentials::{Credentials, Problem, grant_holder, person_holder},
@@ -283,7 +283,7 @@ fn file_tokens(view: &View) -> BTreeMap<&str, Vec<TokenHash>> {
 /// not run. Returns `false` if that must be repeated, because another node has not answered.
 async fn sweep(state: &AdminState, view: &View) -> Result<bool, Problem> {
     let prefix = grant_holder("");
-    let mut is_settled = true;
+    let mut ended = BTreeSet::new();
     for target in personal(view) {
         let in_files = file_tokens(view);
         let present = ids(view);
@@ -297,13 +297,13 @@ async fn sweep(state: &AdminState, view: &View) -> Result<bool, Problem> {
                 if let Some(tokens) = in_files.get(id) {
                     state.credentials.note_grant(target, id, tokens).await?;
                 } else if !present.contains(id) && has_ended(state, id).await {
-                    is_settled &= retire(state, view, target, id).await?;
+                    ended.insert(id.to_owned());
                 }
             }
             after = next;
         }
     }
-    Ok(is_settled)
+    retire(state, view, &ended).await
 }
 
 /// Whether this node revokes the grant or has lost it. One that it has never had may belong to a
@@ -323,30 +323,79 @@ async fn has_ended(state: &AdminState, id: &str) -> bool {
     })
 }
 
-/// Deletes the credentials of a grant that no node has. While a node is silent, this node's files
-/// may be the outdated ones: then they are only kept from later grants, and `false` is returned.
-async fn retire(
-    state: &AdminState,
-    view: &View,
-    target: &HttpTarget,
-    id: &str,
-) -> Result<bool, Problem> {
-    let (are_all_heard, lives) = tokio::join!(
-        super::fleet::are_heard(state, |_| true, NODES_WAIT),
-        lives_elsewhere(state, id)
-    );
-    if lives {
-        return Ok(true);
+/// Deletes the credentials of those of these grants that no node has, once their tasks are
+/// cancelled. While a node is silent, this node's files may be the outdated ones: then those of a
+/// file's grant are only kept from later grants, and `false` is returned.
+async fn retire(state: &AdminState, view: &View, ids: &BTreeSet<String>) -> Result<bool, Problem> {
+    let control = state.cluster.control().borrow().clone();
+    let mut is_settled = true;
+    let mut due = Vec::new();
+    for id in ids {
+        let mut targets = Vec::new();
+        for target in personal(view) {
+            if state
+                .credentials
+                .has_record(&target.server, &grant_holder(id))
+                .await?
+            {
+                targets.push(target);
+            }
+        }
+        if targets.is_empty() {
+            continue;
+        }
+        let (are_all_heard, lives) = tokio::join!(
+            super::fleet::are_heard(state, |_| true, NODES_WAIT),
+            lives_elsewhere(state, id)
+        );
+        if lives {
+            continue;
+        }
+        for target in targets {
+            state.credentials.note_grant(target, id, &[]).await?;
+        }
+        let is_of_cluster = control.get(Kind::Grant, id).is_some()
+            || view
+                .grants
+                .values()
+                .any(|grant| *grant.id == **id && grant.origin == DefinedIn::Cluster);
+        // A lease client cannot ask the other nodes, and leaves a file's grant to the voters.
+        let is_voter = state.cluster.role() == Role::Voter;
+        if is_of_cluster || is_voter && are_all_heard {
+            due.push(id);
+        } else if is_voter {
+            is_settled = false;
+        }
     }
-    state.credentials.note_grant(target, id, &[]).await?;
-    // A lease client cannot ask the other nodes, and leaves the deletion to the voters.
-    if state.cluster.role() == Role::Client {
-        return Ok(true);
+    if !due.is_empty() {
+        await_cancellations(state).await;
     }
-    if are_all_heard && has_ended(state, id).await {
-        delete(state, view, id).await?;
+    for id in due {
+        if has_ended(state, id).await {
+            delete(state, view, id).await?;
+        }
     }
-    Ok(are_all_heard)
+    Ok(is_settled)
+}
+
+/// Deletes the credentials of the people who are revoked, once their tasks are cancelled.
+async fn retire_people(state: Arc<AdminState>) {
+    let has_any =
+        |view: Arc<View>| !view.revocations_text().is_empty() && personal(&view).next().is_some();
+    if state.views.load().is_some_and(has_any) {
+        await_cancellations(&state).await;
+        if let Some(view) = state.views.load() {
+            of_people(&state, &view).await;
+        }
+    }
+}
+
+async fn of_people(state: &AdminState, view: &View) {
+    if !view.revocations_text().is_empty()
+        && let Err(why) = of_revoked_people(&state.credentials, &state.identities, view).await
+    {
+        tracing::warn!("the credentials of revoked people may remain: {why}");
+    }
 }
 
 /// Sweeps at the start, and whenever the tokens in the files have changed.
@@ -386,12 +435,7 @@ async fn follow_files(state: Arc<AdminState>) {
 
 /// Deletes the credentials of each grant that leaves this node's view, and of those whom it revokes.
 pub async fn watch(state: Arc<AdminState>) {
-    let AdminState {
-        credentials,
-        views,
-        identities,
-        ..
-    } = &*state;
+    let views = &state.views;
     let mut changes = views.subscribe();
     // A view from the disk may lack a grant, or have a revocation that has been lifted since.
     state.cluster.wait_for_confirmation().await;
@@ -401,34 +445,31 @@ pub async fn watch(state: Arc<AdminState>) {
     {}
     let mut before = views.load();
     spawn_local(follow_files(state.clone()));
-    let of_people = async |view: &View| {
-        if !view.revocations_text().is_empty()
-            && let Err(why) = of_revoked_people(credentials, identities, view).await
-        {
-            tracing::warn!("the credentials of revoked people may remain: {why}");
-        }
-    };
-    if let Some(view) = &before {
-        of_people(view).await;
-    }
+    spawn_local(retire_people(state.clone()));
     while changes.changed().await.is_ok() {
         let now = views.load();
         if let Some((old, new)) = before.as_ref().zip(now.as_ref())
             && old.servers.values().any(|server| server.auth().is_some())
         {
-            if old.revocations_text() != new.revocations_text() {
+            let earlier = old.revocations_text();
+            let present = new.revocations_text();
+            if earlier != present {
                 // A revocation that is lifted may have refused people whose claims were unknown when it began.
-                of_people(old).await;
-                of_people(new).await;
-            }
-            for id in ids(old).difference(&ids(new)) {
-                if let Err(why) = delete(&state, old, id).await {
-                    tracing::warn!(
-                        grant = id,
-                        "the credentials of a deleted grant remain: {why}"
-                    );
+                if !BTreeSet::from_iter(earlier.lines()).is_subset(&present.lines().collect()) {
+                    of_people(&state, old).await;
                 }
+                spawn_local(retire_people(state.clone()));
             }
+            let ended =
+                BTreeSet::from_iter(ids(old).difference(&ids(new)).map(|id| (*id).to_owned()));
+            let state = state.clone();
+            let old = old.clone();
+            // No view may be missed while other nodes and servers are awaited.
+            spawn_local(async move {
+                if let Err(why) = retire(&state, &old, &ended).await {
+                    tracing::warn!(grants = ?ended, "the credentials of deleted grants remain: {why}");
+                }
+            });
         }
         before = now;
     }

@@ -357,6 +357,7 @@ pub(super) mod tests {
                 origin: DefinedIn::Cluster,
                 former: false,
                 barred: false,
+                generation: None,
                 unresolved: Vec::new(),
                 servers: [(server.name.clone(), binding)].into_iter().collect(),
             })

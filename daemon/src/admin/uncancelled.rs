@@ -4,8 +4,10 @@ use super::{AdminState, fleet};
 use proto::{
     admin::{
         Unheard,
+        control::AwaitControl,
         stop::{GetUncancelled, Uncancelled},
     },
+    command::Role,
     id::NodeId,
     printable,
 };
@@ -15,6 +17,8 @@ use tokio::time::{sleep, timeout};
 /// How long a node waits for servers to accept cancellations, and how often it looks meanwhile.
 const SERVER_WAIT: Duration = Duration::from_secs(1);
 const LOOK_PAUSE: Duration = Duration::from_millis(20);
+/// How long credentials are kept for the cancellations that need them.
+const CREDENTIALS_WAIT: Duration = Duration::from_secs(10);
 const TOOLS_NAMED_MAX: usize = 10;
 const FORGOTTEN: &str = "If this change covers any that no client has asked for since then, they \
     were not cancelled and may run on at their servers";
@@ -35,6 +39,38 @@ pub(super) async fn here(state: &AdminState) -> Uncancelled {
         tools: detached.uncancelled(),
         has_forgotten: has_forgotten == Ok(true),
     }
+}
+
+/// Waits until the nodes that answer have cancelled what the active view cuts.
+pub(super) async fn await_cancellations(state: &AdminState) {
+    if state.cluster.role() == Role::Client {
+        // It cannot ask the other nodes.
+        return sleep(CREDENTIALS_WAIT).await;
+    }
+    let request = AwaitControl {
+        version: state.views.load().map_or(0, |view| view.control),
+        grant: String::new(),
+    };
+    let cancelled = async {
+        let active = fleet::ask(state, &request, 2 * SERVER_WAIT).await.replies;
+        let is_active = |node: &str| active.iter().any(|(name, _)| name == node);
+        loop {
+            let (own, others) = tokio::join!(
+                here(state),
+                fleet::ask_among(state, is_active, &GetUncancelled {}, 2 * SERVER_WAIT)
+            );
+            if own.tools.is_empty()
+                && others
+                    .replies
+                    .iter()
+                    .all(|(_, reply)| reply.tools.is_empty())
+            {
+                return;
+            }
+            sleep(SERVER_WAIT).await;
+        }
+    };
+    let _ = timeout(CREDENTIALS_WAIT, cancelled).await;
 }
 
 /// Asks the nodes that have confirmed a change, and returns the warnings for its operator.

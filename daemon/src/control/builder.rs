@@ -602,6 +602,7 @@ fn insert(
             origin: DefinedIn::Cluster,
             former: grant.former,
             barred: true,
+            generation: None,
             unresolved: Vec::new(),
             servers: Bindings::default(),
         };

@@ -3,6 +3,11 @@
 use serde_json::json;
 use support::*;
 
+fn grants(all: &[(&str, &Token)]) -> String {
+    let entry = |(id, token): &(&str, &Token)| json!({ "id": id, "token_sha256": token.sha256, "servers": { "s": "p" } });
+    serde_json::Value::from_iter(all.iter().map(entry)).to_string()
+}
+
 #[test]
 fn a_new_grant_with_a_deleted_ones_id_has_neither_its_counters_nor_its_marks() {
     let _simulation = Simulation::start();
@@ -97,10 +102,6 @@ fn the_key_of_a_grant_that_left_during_an_outage_goes_to_no_other_and_outlasts_a
     };
     let server = upstream();
     let [kept, replaced, gone, successor] = [(); 4].map(|()| new_token());
-    let grants = |all: &[(&str, &Token)]| {
-        let entry = |(id, token): &(&str, &Token)| json!({ "id": id, "token_sha256": token.sha256, "servers": { "s": "p" } });
-        serde_json::Value::from_iter(all.iter().map(entry)).to_string()
-    };
     let first = grants(&[("kept", &kept), ("replaced", &replaced), ("gone", &gone)]);
     let second = grants(&[("kept", &kept), ("replaced", &successor)]);
     let [mut voter, mut client] = two_nodes(&format!(
@@ -147,6 +148,55 @@ fn the_key_of_a_grant_that_left_during_an_outage_goes_to_no_other_and_outlasts_a
         !is_stored()
     });
     assert!(has_key(&kept) && has_key(&successor));
+}
+
+#[test]
+fn a_silent_node_keeps_the_keys_of_its_grants_through_a_rotation_unless_the_id_was_given_anew() {
+    use support::setups::{
+        credentials::{VAULT_KEY, operate},
+        own_reply::two_nodes,
+    };
+    let server = upstream();
+    let [kept, old, rotated, replaced, successor] = [(); 5].map(|()| new_token());
+    let first = grants(&[("kept", &kept), ("rotated", &old), ("replaced", &replaced)]);
+    let [voter, mut client] = two_nodes(&format!(
+        "auth: {{ vault_key: '{VAULT_KEY}' }}\ngrants: {first}\n\
+         servers: {{ s: {{ url: '{}', headers: {{ X-Key: {{ personal: Key }} }} }} }}\n\
+         policies: {{ p: {{ inline: {{ version: '1', default: allow }} }} }}\n",
+        server.url()
+    ));
+    let gate = voter.gate();
+    for id in ["kept", "rotated", "replaced"] {
+        eventually("it has a key", || {
+            operate(gate, &format!("grant secret {id} s"), "k").is_ok()
+        });
+    }
+    client.kill();
+    let sweeps = || gate.log().matches("until every node has answered").count();
+    for next in [grants(&[]), grants(&[("replaced", &successor)])] {
+        // The first sweep to end may have begun before the change.
+        gate.rewrite(&voter.config.replace(&first, &next));
+        for _ in 0..2 {
+            let before = sweeps();
+            operator::reload(gate);
+            within(REAL_PATIENCE, "the voter has swept", || sweeps() > before);
+        }
+    }
+
+    let last = grants(&[
+        ("kept", &kept),
+        ("rotated", &rotated),
+        ("replaced", &successor),
+    ]);
+    client.config = client.config.replace(&first, &last);
+    client.start();
+    let has_key = |token| {
+        let before = server.recorder().count("echo");
+        client.gate().client("s", token).call("echo", json!({}));
+        server.recorder().count("echo") > before
+    };
+    eventually("a reload elsewhere keeps the key", || has_key(&kept));
+    assert!(has_key(&rotated) && !has_key(&successor));
 }
 
 #[test]

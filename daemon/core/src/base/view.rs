@@ -181,6 +181,8 @@ pub struct Unresolved {
 #[derive(Debug)]
 pub struct Grant {
     pub id: GrantId,
+    /// It is higher than that of any deleted grant with this id, if the cluster has given it one.
+    pub generation: Option<u64>,
     /// The people whom it is for; `None`: it has tokens.
     pub who: Option<Arc<Who>>,
     /// Of a person's copy: the id of the grant itself.
@@ -555,6 +557,12 @@ impl ActiveView {
     /// Whether a view since this time has lacked this proof of an operator, or the grant with this id, after an earlier one had it.
     pub fn was_withdrawn(&self, proof: &str, since_ms: u64) -> bool {
         lock(&self.withdrawn).has_since(proof, since_ms)
+    }
+    /// Whether this node's files have had a grant with this id ever since this time.
+    pub(crate) fn has_kept_grant(&self, id: &str, since_ms: u64) -> bool {
+        let proofs = lock(&self.withdrawn);
+        let first_ms = proofs.in_files_ms.get(id);
+        first_ms.is_some_and(|first_ms| *first_ms <= since_ms) && !proofs.has_since(id, since_ms)
     }
     /// Whether this node knows of an earlier grant with this id.
     pub fn had_grant(&self, id: &str) -> bool {

@@ -90,6 +90,7 @@ impl GrantDocument {
                 id: self.id.clone(),
                 who: self.who.clone(),
                 copy_of: None,
+                generation: self.generation,
                 label: self.label.clone(),
                 client: self.client.clone(),
                 expires_ms,

@@ -200,6 +200,7 @@ impl Configuration {
             label,
             former: _,
             copy_of: _,
+            generation: _,
         } = grant;
         let usable = servers.iter().filter(|_| !revoked && !barred);
         let policies = usable.map(|(server, binding)| {

@@ -269,6 +269,67 @@ fn after_a_restart_a_task_is_cut_once_whether_or_not_its_client_has_asked_for_it
 }
 
 #[test]
+fn a_stored_task_of_a_deleted_grant_does_not_pass_to_a_new_one_with_its_id() {
+    let _simulation = Simulation::start();
+    let tasks = Tasks::begin(&["stubborn"]);
+    pause(std::time::Duration::from_secs(1));
+    for line in ["grant delete agent", "grant create --id agent --server s=p"] {
+        let output = ask_skipping(&tasks.gate, &Vec::from_iter(line.split(' ')));
+        assert!(output.status.success(), "{output:?}");
+    }
+    let gate = tasks.gate.restart(rustix::process::Signal::TERM);
+    let cut = ["stop", "tool", "s/other", "--cut", "--reason", "Drill"];
+    let said = told(&ask_skipping(&gate, &cut));
+    assert!(said.contains("s/stubborn (1)"), "{said}");
+}
+
+#[test]
+fn a_personal_key_outlasts_the_cancellation_on_another_node_and_a_deletion_names_a_silent_one() {
+    use support::setups::{
+        credentials::{VAULT_KEY, operate},
+        own_reply::{at, two_nodes},
+    };
+    let (release, released) = mpsc::channel::<()>();
+    let released = Mutex::new(released);
+    let server = played(false, move |asked| match asked.method {
+        "tools/call" if asked.params["name"] == "export" => {
+            asked.result(json!({ "task": { "taskId": "t", "status": "working" } }));
+        }
+        "tasks/get" => asked.result(json!({ "taskId": "t", "status": "cancelled" })),
+        "tasks/cancel" => {
+            let _ = released.lock().unwrap().recv();
+            asked.result(json!({}));
+        }
+        _ => asked.result(json!({})),
+    });
+    let mut entry = server.entry();
+    entry["headers"] = json!({ "X-Key": { "personal": "Key" } });
+    let files = config(&json!({ "s": entry }), &json!({}), &[]);
+    let [voter, mut other] = two_nodes(&format!("{files}auth: {{ vault_key: '{VAULT_KEY}' }}\n"));
+    let run = |line| operate(voter.gate(), line, "k").unwrap();
+    let mut token = new_token();
+    token.text = run("grant create --id agent --server s=p");
+    run("grant secret agent s");
+    let client = at(&other, &voter.gate().client("s", &token));
+    eventually("it is served", || {
+        client.call("echo", json!({})).status == 200
+    });
+    begin_export(client, false);
+    run("grant rotate agent");
+    run("grant revoke agent");
+    let has_key = || run("server connections s").contains("grant/agent");
+    assert!(has_key());
+    drop(release);
+    let line = &other.gate().audit(1, |line| line["end"] == "cut")[0];
+    assert_eq!(line["result"], "ok", "{line}");
+    eventually("the key is deleted", || !has_key());
+
+    other.kill();
+    let said = told(&ask(voter.gate(), &["grant", "delete", "agent"]));
+    assert!(said.contains("client has not confirmed"), "{said}");
+}
+
+#[test]
 fn a_task_is_not_cancelled_at_another_url_and_the_cut_warns_of_that() {
     let _simulation = Simulation::start();
     let tasks = Tasks::begin(&["slow"]);

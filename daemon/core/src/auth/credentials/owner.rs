@@ -1,7 +1,11 @@
 //! Keeps in a record what tells its owner from others: a person's claims, by which a revocation
 //! finds the record, or a grant's tokens, which a later grant with the same id does not have.
 
-use super::{Credentials, Entry, Problem, grant_holder, is_recent, record::Record, store::Place};
+use super::{
+    Credentials, Entry, Problem, grant_holder, is_recent,
+    record::{GrantEnd, Record},
+    store::Place,
+};
 use crate::{
     base::{clock, view::HttpTarget},
     lock,
@@ -27,19 +31,30 @@ impl Record {
 }
 
 impl Place<'_> {
-    /// The tokens of the grant that has the holder's id on this node.
+    /// The tokens of the valid grant that has the holder's id on this node.
     pub(super) fn grant_tokens(&self) -> Vec<TokenHash> {
         let view = self.store.views.as_ref().and_then(|views| views.load());
         let Some((view, id)) = view.zip(self.holder.strip_prefix(&grant_holder(""))) else {
             return Vec::new();
         };
-        let own = view.grants.iter().filter(|(_, grant)| *grant.id == *id);
+        let own = view
+            .grants
+            .iter()
+            .filter(|(_, grant)| *grant.id == *id && !grant.revoked);
         own.map(|(token, _)| *token).collect()
     }
 
     /// Whether the record belongs to an earlier grant than the one that has its id now.
     pub(super) fn is_of_earlier_grant(&self, record: &Record) -> bool {
-        if !record.has_grant_left {
+        let is_kept = || {
+            let id = self.holder.strip_prefix(&grant_holder(""));
+            let known = self.store.views.as_ref().zip(id);
+            known.is_some_and(|(views, id)| views.has_kept_grant(id, record.since_ms))
+        };
+        if record
+            .grant_end
+            .is_none_or(|end| end == GrantEnd::Left && is_kept())
+        {
             return false;
         }
         let tokens = self.grant_tokens();
@@ -58,12 +73,16 @@ impl Credentials {
     ) -> Result<(), Problem> {
         let holder = grant_holder(id);
         let note = |record: &mut Record| {
-            if record.since_ms > 0 {
-                record.has_grant_left = tokens.is_empty();
+            if record.since_ms > 0 && record.grant_end != Some(GrantEnd::Replaced) {
+                record.grant_end = tokens.is_empty().then_some(GrantEnd::Left);
                 record.add_grant_tokens(tokens);
             }
         };
-        self.place(target, &holder).update(note).await?;
+        let place = self.place(target, &holder);
+        // A withheld record reads as an empty one.
+        if place.update(note).await?.since_ms == 0 {
+            place.note_successor().await?;
+        }
         if tokens.is_empty() {
             self.changed(target, &holder);
         }

@@ -33,9 +33,8 @@ pub(super) struct Record {
     /// The hashes of its grant's latest tokens, the oldest first.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub grant_tokens: Vec<String>,
-    /// Its grant has left a node's files, so only a grant with one of `grant_tokens` may use it.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub has_grant_left: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub grant_end: Option<GrantEnd>,
     pub connection: Option<Connection>,
     /// Personal keys, by the names of their headers.
     pub keys: BTreeMap<String, Hidden>,
@@ -53,6 +52,15 @@ pub(super) struct Record {
     pub has_dropped_tokens: bool,
     pub pending: Option<Pending>,
     pub registration: Option<Registration>,
+}
+
+/// Why a record is kept from a grant that has its holder's id, but none of its `grant_tokens`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum GrantEnd {
+    /// A node has lost the grant. On one that has kept it, a new token is still a rotation.
+    Left,
+    /// A node has since got another grant with the id, so no new token is a rotation.
+    Replaced,
 }
 
 const UNREADABLE: &str =

@@ -3,7 +3,7 @@
 
 use super::{
     Problem,
-    record::{self, Record, VERSION},
+    record::{self, GrantEnd, Record, VERSION},
     tokens::Client,
 };
 use crate::{
@@ -180,8 +180,7 @@ impl<'a> Place<'a> {
         Ok((record, version))
     }
 
-    /// Also says whether it needs no new seal.
-    pub fn opened(&self, sealed: &[u8]) -> Result<(Record, bool), Problem> {
+    fn unsealed(&self, sealed: &[u8]) -> Result<(Record, bool), Problem> {
         if sealed.first().is_some_and(|version| *version > VERSION) {
             let why = "a newer Tollgate has stored the credential: upgrade this node";
             return Err(why.to_owned().into());
@@ -189,7 +188,29 @@ impl<'a> Place<'a> {
         let opened = open_stored(&self.store.keys()?, self.target, self.holder, sealed);
         let read =
             opened.and_then(|(json, at)| Some((serde_json::from_slice(&json).ok()?, at == 0)));
-        let (record, is_current) = read.unwrap_or_else(|| (Record::unreadable(), true));
+        Ok(read.unwrap_or_else(|| (Record::unreadable(), true)))
+    }
+
+    /// Notes in a record that is withheld here that the other nodes must withhold it too.
+    pub async fn note_successor(&self) -> Result<(), Problem> {
+        for _ in 0..TRIES_MAX {
+            let Some((stored, version)) = self.store.run(ReadRecord(self.name())).await? else {
+                return Ok(());
+            };
+            let (mut record, _) = self.unsealed(&stored)?;
+            let is_due =
+                record.grant_end == Some(GrantEnd::Left) && self.is_of_earlier_grant(&record);
+            record.grant_end = Some(GrantEnd::Replaced);
+            if !is_due || self.write(version, &record).await? {
+                return Ok(());
+            }
+        }
+        Err(CONTENDED.to_owned().into())
+    }
+
+    /// Also says whether it needs no new seal.
+    pub fn opened(&self, sealed: &[u8]) -> Result<(Record, bool), Problem> {
+        let (record, is_current) = self.unsealed(sealed)?;
         if self.is_of_earlier_grant(&record) {
             let withheld = Record {
                 name: record.name,

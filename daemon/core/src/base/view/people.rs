@@ -346,6 +346,7 @@ impl View {
             origin: first.origin,
             former: false,
             barred: false,
+            generation: None,
             unresolved: Vec::new(),
             servers: Default::default(),
         };

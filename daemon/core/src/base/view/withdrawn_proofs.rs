@@ -40,6 +40,8 @@ pub(super) struct WithdrawnProofs {
     pub(super) lasting: HashSet<String>,
     /// The last withdrawal of each proof, milliseconds since 1970.
     pub(super) withdrawn_ms: HashMap<String, u64>,
+    /// Since when the files have had each of their grants; 0: since before this process.
+    pub(super) in_files_ms: HashMap<String, u64>,
     /// The revocations of people that are in force.
     pub(super) revocations: Arc<[Who]>,
     /// A leader has confirmed a view since the start.
@@ -59,6 +61,16 @@ impl WithdrawnProofs {
                 .filter(move |grant| grant.origin == origin);
             grants.map(|grant| grant.id.to_string())
         };
+        let in_files = ids(DefinedIn::File).map(|id| {
+            let first_ms = if self.present.contains(&id) {
+                0
+            } else {
+                now_ms
+            };
+            let since_ms = self.in_files_ms.get(&id).copied().unwrap_or(first_ms);
+            (id, since_ms)
+        });
+        self.in_files_ms = in_files.collect();
         let revocations = self.follow_revocations(view, now_ms);
         self.lasting = view.admin_proofs();
         self.lasting.extend(ids(DefinedIn::File).chain(revocations));

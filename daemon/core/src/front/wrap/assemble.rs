@@ -277,6 +277,7 @@ pub(crate) fn view(binding: Binding, label: String, hold: Duration, bounds: Boun
         origin: DefinedIn::File,
         former: false,
         barred: false,
+        generation: None,
         unresolved: Vec::new(),
         servers: [(server.name.clone(), binding)].into_iter().collect(),
     };

@@ -43,6 +43,7 @@ fn is_revoked(view: &View, caller: &Caller, at_ms: u64) -> bool {
         AccessDenied::Unknown | AccessDenied::Expired if caller.person.is_none() => {
             !view.grants.values().any(|grant| {
                 grant.id == caller.grant.id
+                    && grant.generation <= caller.grant.generation
                     && !grant.revoked
                     && (caller.is_merged() || grant.servers.contains_key(&caller.server))
             })

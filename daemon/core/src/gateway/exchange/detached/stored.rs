@@ -43,6 +43,8 @@ pub(super) struct StoredCall {
     pub claim: String,
     pub until_ms: u64,
     owner: StoredOwner,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    generation: Option<u64>,
     /// Its grant is in the node's files, which those of other nodes need not equal.
     is_of_file: bool,
     is_responsible: bool,
@@ -138,6 +140,7 @@ impl StoredCall {
             claim: String::from_utf8(call.claim.clone()).ok()?,
             until_ms: clock::now().unix_ms + left.as_millis() as u64,
             owner: StoredOwner::of(&call.caller.credential),
+            generation: call.caller.grant.generation,
             is_of_file: call.caller.grant.origin == DefinedIn::File,
             is_responsible: call.is_responsible,
             tool: call.record.tool.clone(),
@@ -247,6 +250,7 @@ impl StoredCall {
             origin: DefinedIn::Cluster,
             former: false,
             barred: true,
+            generation: self.generation,
             unresolved: Vec::new(),
             servers: Default::default(),
         });
