@@ -200,3 +200,55 @@ fn a_change_that_one_node_hears_in_a_session_outdates_the_lists_of_all() {
         nodes.iter().all(|node| call(node).contains("DENIED"))
     });
 }
+
+#[test]
+fn a_session_that_is_deleted_while_it_opens_is_ended_at_its_server() {
+    use support::legacy_server::{Server, ordinary_with};
+
+    // The method whose reply is held back, and the id that the server gives to sessions.
+    let stage = Arc::new(Mutex::new((None::<&str>, 0)));
+    let staged = stage.clone();
+    let (arrive, arrivals) = mpsc::channel();
+    let server = Server::start(move |request| {
+        let is_held = || staged.lock().unwrap().0 == Some(request.method());
+        if is_held() {
+            let _ = arrive.send(());
+            eventually("the reply is released", || !is_held());
+        }
+        let id = staged.lock().unwrap().1;
+        ordinary_with(request, &format!("\r\nmcp-session-id: {id}"))
+    });
+    let token = new_token();
+    let servers = json!({ "s": { "url": server.url() } });
+    let nodes = four(&config(&servers, &json!({}), &[&token]));
+    let call = json!({ "jsonrpc": "2.0", "id": 5, "method": "tools/call", "params": { "name": "s_echo" } });
+    for (id, method, node, stays) in [
+        (1, "initialize", 0, false),
+        (2, "notifications/initialized", 0, false),
+        (3, "initialize", 0, true),
+        (4, "initialize", 1, true),
+    ] {
+        let [first, client] = [(); 2].map(|()| askable(nodes[0].gate().client("", &token)));
+        // It takes any session that has listed, so that the other's call must open one.
+        first.legacy_call("s_echo", json!({}));
+        *stage.lock().unwrap() = (Some(method), id);
+        let bytes = client.bytes("POST", &[], call.to_string().as_bytes());
+        let pending = support::Pending::send(client.address, bytes);
+        eventually("the handshake has begun", || arrivals.try_recv().is_ok());
+        let pending = stays.then_some(pending);
+        assert_eq!(
+            at(&nodes[node], &client).request("DELETE", &[], b"").status,
+            204
+        );
+        stage.lock().unwrap().0 = None;
+        let id = id.to_string();
+        eventually("the server is told", || {
+            let ends = server.requests(|request| request.head.starts_with("DELETE"));
+            ends.iter()
+                .any(|end| end.header("mcp-session-id") == Some(id.as_str()))
+        });
+        if let Some(pending) = pending {
+            assert_eq!(pending.reply().status, 404);
+        }
+    }
+}

@@ -37,7 +37,8 @@ use tokio::time::timeout;
 const CLAIMED: &str = "notifications/tollgate/claimed";
 /// The session has got a connection to `params.server`.
 const CONNECTED: &str = "notifications/tollgate/connected";
-/// Its client has ended it.
+/// Its client has ended it. The sender tells the servers in `params.found`. A connection to any
+/// other was still being opened, so the node that has it tells that server.
 const ENDED: &str = "notifications/tollgate/ended";
 /// A server has sent `params.message`, which the session's stream is to carry.
 const RELAYED: &str = "notifications/tollgate/relayed";
@@ -80,7 +81,7 @@ pub async fn hear(members: &Members<'_>, message: &Envelope<'_>) -> bool {
                 keep_for_stream(members, relayed.as_bytes());
             }
         }
-        ENDED => end_here(members, false).await,
+        ENDED => end_here(members, Some(message)).await,
         SET_LEVEL => {
             let level = message
                 .param("level")
@@ -356,12 +357,18 @@ async fn tasks_at(
 pub async fn end(members: &Members<'_>) {
     // Noting the end takes a slot, for which a full table would forget these.
     let _slots = join_all(members.bindings().map(|own| look_for_own(members, own))).await;
-    let ended = mcp::notification(ENDED, &json!({})).into();
-    tokio::join!(end_here(members, true), tell_nodes(members, &ended));
+    let found = members
+        .bindings()
+        .filter(|binding| members.own(binding).is_some());
+    let found = Vec::from_iter(found.map(|binding| &*binding.server.name));
+    let ended = mcp::notification(ENDED, &json!({ "found": found })).into();
+    tokio::join!(end_here(members, None), tell_nodes(members, &ended));
 }
 
-/// `is_first`: the client has told this node, which tells the ledger and the HTTP servers.
-async fn end_here(members: &Members<'_>, is_first: bool) {
+/// Without another node's `notice`, the client has told this node, which tells the ledger.
+async fn end_here(members: &Members<'_>, notice: Option<&Envelope<'_>>) {
+    let is_first = notice.is_none();
+    let found = notice.and_then(|notice| notice.param("found"));
     let Some(session) = &members.client.session else {
         return;
     };
@@ -369,13 +376,17 @@ async fn end_here(members: &Members<'_>, is_first: bool) {
         let session = session.clone();
         let worker = members.worker.clone();
         let context = members.context_at(&binding.server.name)?;
+        let tells_server = found.as_ref().map_or(is_first, |found| {
+            let mut names = found.elements().filter_map(|name| name.as_str());
+            names.all(|name| *name != *binding.server.name)
+        });
         // In a task of its own it goes on if the client, or the node that has told this one, stops waiting.
         Some(spawn_local(async move {
             if let Some(access) = worker.access(&context.caller, &context.view.bounds) {
                 let sessions = &worker.shared.sessions;
                 let token = headers::bearer(&context.headers).unwrap_or_default();
                 let leaving = OptionFuture::from(sessions.leave_listing(&session, token, &access));
-                tokio::join!(leaving, sessions.end_own(&session, &access, is_first));
+                tokio::join!(leaving, sessions.end_own(&session, &access, tells_server));
             }
         }))
     });

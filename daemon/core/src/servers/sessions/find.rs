@@ -184,6 +184,8 @@ impl Sessions {
         owner: ConnectionOwner<'_>,
         access: &Access<'_>,
     ) -> Result<Whereabouts, Unavailable> {
+        // Its client may end the session during any wait. `end_own` then closes what was opened.
+        let has_ended = || matches!(owner, ConnectionOwner::Member(own, _) if self.has_ended(own));
         // A second time if the server turns out to speak the other era, in which it needs another connection.
         for _ in 0..2 {
             let slot = self.slot(owner, access);
@@ -191,8 +193,15 @@ impl Sessions {
             if owner.key(access) != slot.key.id {
                 continue;
             }
+            if has_ended() {
+                return Ok(Whereabouts::Ended);
+            }
             if let Some(found) = self.renew_in_turn(&slot, owner, access).await? {
-                return Ok(found);
+                return Ok(if has_ended() {
+                    Whereabouts::Ended
+                } else {
+                    found
+                });
             }
         }
         Err(Error::unsent(

@@ -64,6 +64,13 @@ impl AbandonedSessions {
     }
 }
 
+impl UnrecordedSession {
+    /// Keeps a drop from ending the session, and returns it.
+    pub(super) fn keep(mut self) -> Option<Client> {
+        self.client.take()
+    }
+}
+
 impl Drop for UnrecordedSession {
     fn drop(&mut self) {
         lock(&self.abandoned.0).extend(self.client.take());
@@ -73,7 +80,7 @@ impl Drop for UnrecordedSession {
 impl HeldConnection {
     /// Keeps a drop from ending its session, and returns the session if a drop would have.
     pub(super) fn keep_at_server(&mut self) -> Option<Client> {
-        self.unrecorded.take()?.client.take()
+        self.unrecorded.take()?.keep()
     }
 }
 

@@ -207,7 +207,14 @@ impl<'a> Opener<'a> {
             state.set(Located::new(Location::Ended, self.usage.after_loss()));
             return Ok(Outcome::Sessionless);
         }
-        Ok(self.keep(greeted, room).await)
+        // The request may be dropped while it waits for the ledger.
+        let unrecorded =
+            (client.connection.session_id()).map(|_| self.sessions.abandoned.guard(client));
+        let outcome = self.keep(greeted, room).await;
+        if let Some(recorded) = unrecorded {
+            recorded.keep();
+        }
+        Ok(outcome)
     }
 
     async fn greet(&self, greeting: Greeting) -> Result<Greeted, Error> {

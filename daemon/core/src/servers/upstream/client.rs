@@ -1,6 +1,7 @@
 //! The gateway as a client in its own name: finds out what a server speaks, begins sessions, and sends requests.
 
 mod discovery;
+mod handshake;
 
 pub use discovery::open_command;
 
@@ -251,8 +252,8 @@ impl Client {
         })
     }
 
-    async fn greet(
-        mut self,
+    async fn shake_hands(
+        &mut self,
         capabilities: &Capabilities,
         context: &Context,
     ) -> Result<Result<Greeted, Declined>, Error> {
@@ -307,7 +308,7 @@ impl Client {
             }
         }
         Ok(Ok(Greeted {
-            client: self,
+            client: self.clone(),
             description: Description::of(&result),
             rejects_modern: None,
             rejects_legacy: false,
