@@ -302,3 +302,47 @@ fn the_error_for_a_servers_429_has_its_reason_and_its_pause() {
         );
     }
 }
+
+#[test]
+fn a_header_without_a_known_mark_travels_after_one_list_if_it_repeats_an_argument() {
+    for list in ["has no mark", "lacks the tool", "fails", "hangs"] {
+        let lists = Arc::new(AtomicUsize::new(0));
+        let counted = lists.clone();
+        let server = support::played::played(true, move |asked| {
+            if asked.method != "tools/list" {
+                return asked.text(asked.head.contains("mcp-param-tenant: acme"));
+            }
+            counted.fetch_add(1, Relaxed);
+            match list {
+                "has no mark" => asked.result(support::played::tools(["echo"])),
+                "lacks the tool" => asked.result(support::played::tools(["other"])),
+                "fails" => asked.raw("500 Failed", ""),
+                _ => _ = asked.stream.peek(&mut [0]),
+            }
+        });
+        let token = new_token();
+        let servers = json!({ "s": server.entry() });
+        let gate = Gate::start(&support::calls::config(&servers, &json!({}), &[&token]));
+        for (arguments, travels) in [
+            (json!({ "tenant": "acme" }), true),
+            (json!({ "tenant": { "id": "acme" } }), true),
+            (json!({ "owner": "acme" }), true),
+            (json!({ "owner": "acme", "tenant": "x" }), false),
+            (json!({ "owner": "acme", "of": { "tenant": "x" } }), false),
+            (json!({ "owner": "x" }), false),
+        ] {
+            let params = json!({ "name": "echo", "arguments": arguments });
+            let body = Client::modern_body("tools/call", params).to_string();
+            let headers = [
+                ("MCP-Protocol-Version", "2026-07-28"),
+                ("Mcp-Method", "tools/call"),
+                ("Mcp-Name", "echo"),
+                ("Mcp-Param-Tenant", "acme"),
+            ];
+            let reply = (gate.client("s", &token)).request("POST", &headers, body.as_bytes());
+            let has_arrived = support::calls::text(&reply.message());
+            assert_eq!(has_arrived, travels.to_string(), "{list}: {arguments}");
+        }
+        assert_eq!(lists.load(Relaxed), 1, "{list}");
+    }
+}

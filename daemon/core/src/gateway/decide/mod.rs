@@ -143,10 +143,7 @@ pub async fn decide(
         && let Some(connection) = direct
         && let Some(access) = worker.access(caller, &view.bounds)
     {
-        rarely(|| async {
-            outgoing::learn_tools(worker, caller, connection, &access.context()).await
-        })
-        .await;
+        rarely(|| param_plan.learn_schema(worker, caller, envelope, connection, &access)).await;
     }
     let mut working = None;
     let mut task_tool = None;

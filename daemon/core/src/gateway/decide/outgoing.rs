@@ -19,22 +19,28 @@ use crate::{
     },
     servers::{
         catalog::{ListConnection, PageRequest},
-        sessions::{ServerLink, ServerRoute, Session, Ticket},
+        sessions::{Access, ServerLink, ServerRoute, Session, Ticket},
         upstream::{Call, Connection, Context, bridge::Requester, client::Client},
     },
 };
 use proto::{
     generation::{Generation, OWN_STREAM},
-    http1::{FieldName, Fields},
+    http1::{Field, FieldName, Fields},
     mcp::{
         self, Capabilities, DefinitionKind, Era, MODERN,
         bridge::{self, LogLevel},
         params::{self, ParamHeader},
     },
     policy::Policy,
-    scan::{self, Envelope, Sender, Value},
+    scan::{self, Envelope, Sender, Value, value::Type},
 };
-use std::rc::Rc;
+use std::{rc::Rc, time::Duration};
+use tokio::time::timeout;
+
+/// How long a call waits for the schema by which its client's headers are checked.
+const SCHEMA_WAIT: Duration = Duration::from_secs(2);
+/// Arguments with more members are not searched for the value of a header without a mark.
+const SEARCHED_MEMBERS_MAX: usize = 256;
 
 /// The request that stands for a session's own stream on a shared connection.
 pub const LISTEN: &str = "subscriptions/listen";
@@ -277,6 +283,30 @@ pub struct ParamPlan {
     pub needs_list: bool,
 }
 
+impl ParamPlan {
+    /// Lists the server's tools. A call that has its client's headers can do without the list, so
+    /// it waits only briefly, and not at all after a list that did not help.
+    pub(super) async fn learn_schema(
+        &self,
+        worker: &Worker,
+        caller: &Caller,
+        call: &Envelope<'_>,
+        connection: &Connection,
+        access: &Access<'_>,
+    ) {
+        let context = access.context();
+        let listing = learn_tools(worker, caller, connection, &context);
+        if self.source == ParamSource::Gateway {
+            listing.await;
+        } else if !worker.shared.sessions.has_just_missed_schema(access) {
+            let is_late = timeout(SCHEMA_WAIT, listing).await.is_err();
+            if is_late || with_declared(&worker.shared, caller, call, |_| ()).is_none() {
+                worker.shared.sessions.note_missed_schema(access);
+            }
+        }
+    }
+}
+
 #[inline]
 pub fn plan_param_headers(
     shared: &SharedState,
@@ -303,7 +333,7 @@ pub fn plan_param_headers(
         return ParamPlan::default();
     }
     let all_agree = with_declared(shared, &context.caller, call, |declared| {
-        sent().all(|field| params::agrees(declared, call, field) == Some(true))
+        sent().all(|field| params::agrees(declared, call, field) != Some(false))
     });
     ParamPlan {
         source: ParamSource::Client,
@@ -318,10 +348,42 @@ pub fn pass_param_headers(
     client: &Fields,
     headers: &mut Fields,
 ) {
-    let mut add = |declared: &[ParamHeader]| params::add_checked(declared, call, client, headers);
+    let mut add = |declared: &[ParamHeader]| {
+        params::add_checked(declared, call, client, headers);
+        let arguments = Value::new(call.arguments.unwrap_or(b"{}"));
+        for field in params::sent(client) {
+            if headers.named(field.name()).is_none()
+                && params::agrees(declared, call, field).is_none()
+                && repeats_some_argument(field, arguments)
+            {
+                headers.append(field);
+            }
+        }
+    };
     if with_declared(decision.shared(), &decision.caller, call, &mut add).is_none() {
         add(&[]);
     }
+}
+
+/// Whether some argument at any depth has the header's value, and none of its name has another. An
+/// object does not count, because a schema may mark `tenant.id` as `Tenant`.
+fn repeats_some_argument(field: Field<'_>, arguments: Value<'_>) -> bool {
+    let name = field.name().strip_prefix("mcp-param-").unwrap_or_default();
+    let mut members = Vec::from_iter(arguments.members().take(SEARCHED_MEMBERS_MAX + 1));
+    let mut is_repeated = false;
+    for _ in 0..SEARCHED_MEMBERS_MAX {
+        let Some((key, value)) = members.pop() else {
+            break;
+        };
+        if value.kind() == Type::Object {
+            members.extend(value.members().take(SEARCHED_MEMBERS_MAX));
+        } else if mcp::repeats(field.value(), &value) {
+            is_repeated = true;
+        } else if mcp::names_argument(name, &key) {
+            return false;
+        }
+    }
+    is_repeated && members.is_empty()
 }
 
 /// Adds the `Mcp-Param-*` headers of a call whose client cannot know them.

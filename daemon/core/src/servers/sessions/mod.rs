@@ -59,13 +59,19 @@ use proto::{
 };
 use room::{ConnectionCost, Occupancy};
 use slot::{HeldConnection, RoomPermits, SlotState};
-use std::{collections::HashMap, sync::Arc, time::Instant};
+use std::{
+    collections::HashMap,
+    sync::Arc,
+    time::{Duration, Instant},
+};
 use tokio::sync::watch;
 
 /// Most slots that hold nothing. Beyond them some are forgotten, and read from the ledger again when they are needed.
 const REMEMBERED_MAX: usize = 16_384;
 /// Most of them that one grant has not used for `bounds.session_idle`. Beyond them, the older half is forgotten.
 const DORMANT_GRANT_MAX: usize = 1_024;
+/// For how long a caller's headers cause no list after one that gave no schema.
+const SCHEMA_PAUSE: Duration = Duration::from_secs(30);
 
 /// A grant at a server, with what is needed to connect there.
 pub struct Access<'a> {
@@ -116,6 +122,10 @@ impl Access<'_> {
             && self.is_command()
             && self.server.state == State::Grant
             && self.profile.begins_with_discovery()
+    }
+
+    fn owner_account(&self) -> Account {
+        (Some(self.session_owner.clone()), self.server.name.clone())
     }
 
     fn is_command(&self) -> bool {
@@ -244,6 +254,8 @@ pub struct Sessions {
     peers: Arc<Peers>,
     slots: DashMap<u64, Arc<Slot>, RandomState>,
     profiles: DashMap<ServerName, (Arc<Server>, Arc<Profile>)>,
+    /// When a list has last failed to give a tool's schema.
+    missed_schemas: DashMap<Account, Instant>,
     keeper: Option<Arc<dyn DefinitionKeeper>>,
     occupancy: Occupancy,
     /// By its key, the streams of each session at an endpoint for several servers: see [`Sessions::connections`].
@@ -265,6 +277,7 @@ impl Sessions {
             peers,
             slots: DashMap::default(),
             profiles: DashMap::new(),
+            missed_schemas: DashMap::new(),
             keeper: None,
             occupancy: Occupancy::default(),
             listeners: DashMap::new(),
@@ -297,6 +310,15 @@ impl Sessions {
             *known = new();
         }
         known.1.clone()
+    }
+
+    pub(crate) fn note_missed_schema(&self, access: &Access<'_>) {
+        self.missed_schemas
+            .insert(access.owner_account(), clock::instant());
+    }
+
+    pub(crate) fn has_just_missed_schema(&self, access: &Access<'_>) -> bool {
+        self.missed_schemas.contains_key(&access.owner_account())
     }
 
     fn slot(&self, owner: ConnectionOwner<'_>, access: &Access<'_>) -> Arc<Slot> {
@@ -494,6 +516,8 @@ impl Sessions {
             profile.sweep();
             view.servers.contains_key(server)
         });
+        self.missed_schemas
+            .retain(|_, at| clock::since(*at) < SCHEMA_PAUSE);
         self.occupancy.sweep();
         self.listeners.retain(|_, streams| !streams.is_closed());
         self.claim_turns
@@ -548,7 +572,6 @@ impl Sessions {
 mod tests {
     use super::*;
     use crate::base::permit::Permits;
-    use std::time::Duration;
 
     #[test]
     fn a_grant_that_leaves_sessions_behind_displaces_only_its_own_oldest() {
