@@ -83,7 +83,7 @@ impl Claims {
         self.summary_within(NAMES_BYTES_MAX)
     }
 
-    /// A [summary](Self::summary) that has at most so many bytes as JSON, unless its names have more.
+    /// A [summary](Self::summary) of at most so many bytes as JSON, unless its names have more.
     pub fn summary_within(&self, bytes_max: usize) -> Option<Self> {
         let mut summary = self.names()?;
         let mut others = Vec::from_iter(self.0.iter().filter(|(name, _)| {

@@ -70,7 +70,8 @@ fn account(caller: &Caller, client: &Fields, server: &Server) -> Option<Account>
     let auth = server
         .auth()
         .filter(|auth| auth.differs_by_caller() || auth.is_of_user())?;
-    let (person, mut account) = (caller.person.as_deref(), Account::default());
+    let person = caller.person.as_deref();
+    let mut account = Account::default();
     let mut headers = from_client(auth, client);
     for header in &auth.claims {
         match claim(person, header) {

@@ -20,14 +20,17 @@ use std::{
 
 const LOG: &str = "daemon::catalog::store";
 
-/// Most memory for all lists, in bytes. When it is reached, a quarter is freed, so that this is seldom necessary.
+/// Most memory for all lists, in bytes. When it is reached, a quarter is freed, so that this is
+/// seldom necessary.
 pub(super) const BYTES_MAX: usize = if cfg!(test) { 1 << 20 } else { 256 << 20 };
 const BYTES_AFTER_TRIM: usize = BYTES_MAX / 4 * 3;
-/// A list of a session's own connection is of no use to the next session, so it is kept for this long only.
+/// A list of a session's own connection is of no use to the next session, so it is kept for this
+/// long only.
 const SESSION_LIST_LIFE: Duration = Duration::from_secs(600);
 
 impl Catalog {
-    /// Finding a connection's lists takes a look at all, so [`Self::forget_ended`] does it for many.
+    /// Finding a connection's lists takes a look at all, so [`Self::forget_ended`] does it for
+    /// many.
     pub(crate) fn forget_soon(&self, connection: EndedConnection) {
         lock(&self.ended).insert(connection);
     }
@@ -66,8 +69,9 @@ impl Catalog {
         self.next_stamp();
     }
 
-    /// Keeps the bound on memory. Requested lists go first, because they can be requested again. Of either sort, the server
-    /// that has most loses its oldest, so that one server's lists do not push out those of the others.
+    /// Keeps the bound on memory. Requested lists go first, because they can be requested again. Of
+    /// either sort, the server that has most loses its oldest, so that one server's lists do not
+    /// push out those of the others.
     pub(super) fn trim_if_full(&self) {
         let is_full = |bytes| (bytes > BYTES_MAX).then_some(0);
         if self.bytes.fetch_update(Relaxed, Relaxed, is_full).is_err() {

@@ -24,7 +24,8 @@ pub(crate) struct FinishedRequest {
 #[derive(Clone, Debug)]
 pub(crate) struct ListFailure {
     pub why: Arc<str>,
-    /// An operator may remove the cause at any moment, so the failure says nothing about the next request.
+    /// An operator may remove the cause at any moment, so the failure says nothing about the next
+    /// request.
     pub awaits_operator: bool,
 }
 
@@ -74,7 +75,8 @@ impl Catalog {
         read(self.servers.get(&key.server)?.requested.get(key)?)
     }
 
-    /// Runs `fetch` in a task of its own, unless a request for this list is under way. A failure leaves the last good list.
+    /// Runs `fetch` in a task of its own, unless a request for this list is under way. A failure
+    /// leaves the last good list.
     pub(crate) fn request<T: List + Hash + PartialEq>(
         self: &Arc<Self>,
         key: &ListId,
@@ -128,7 +130,8 @@ impl Catalog {
         }
     }
 
-    /// Forgets the list with this key if its server was configured differently when this was last called.
+    /// Forgets the list with this key if its server was configured differently when this was last
+    /// called.
     pub(crate) fn forget_if_changed(&self, key: &ListId, server: &Arc<Server>) {
         let mut lists = self.servers.entry(key.server.clone()).or_default();
         if lists.configuration.replace(server.clone()).as_ref() != Some(server) {
