@@ -150,7 +150,7 @@ fn http(status: &str, kind: &str, body: &str) -> String {
 }
 
 #[test]
-fn a_surplus_reply_of_any_size_form_or_status_answers_no_other_request_and_refunds_nothing() {
+fn a_surplus_reply_of_any_size_form_or_status_reaches_no_other_client_and_refunds_nothing() {
     let surplus = Arc::new(Mutex::default());
     let token = new_token();
     let limit =
@@ -162,6 +162,7 @@ fn a_surplus_reply_of_any_size_form_or_status_answers_no_other_request_and_refun
         &[&token],
     );
     let gate = Gate::start(&(files + "runtimes: 1\n"));
+    let first = gate.client("s", &token);
     let mut second = gate.client("s", &token);
     second.initialize("2025-11-25");
 
@@ -195,8 +196,8 @@ fn a_surplus_reply_of_any_size_form_or_status_answers_no_other_request_and_refun
         ] {
             surplus.lock().unwrap().clone_from(&reply);
             for (verb, message) in &messages {
-                // Only within one session is the next request certain to take the same connection.
-                assert_eq!(second.legacy_call("first", json!({})).status, 200);
+                // Only within one grant is the next request certain to take the same connection.
+                assert_eq!(first.call("first", json!({})).status, 200);
                 let seen = everything(&second, verb, message);
                 assert!(!seen.contains(SECRET), "{verb} {message} got {reply:.150}");
                 // The GET has left the connection that owes a reply in the pool.

@@ -29,7 +29,7 @@ fn secret_result(id: &Value) -> String {
 }
 
 #[test]
-fn a_surplus_reply_with_the_same_id_or_none_reaches_no_other_grant_or_session() {
+fn a_surplus_reply_with_the_same_id_or_none_reaches_no_other_grant() {
     let error = json!({ "jsonrpc": "2.0", "id": null, "error": { "code": 1, "message": SECRET } });
     let log = json!({ "jsonrpc": "2.0", "method": "notifications/message", "params": { "data": SECRET } });
     let question = request(
@@ -49,14 +49,10 @@ fn a_surplus_reply_with_the_same_id_or_none_reaches_no_other_grant_or_session() 
     ] {
         let url = answering_twice(Arc::new(Mutex::new(surplus)));
         let (_gate, [first, second]) = sessions_at(json!({ "url": url }));
-        let mut of_same_grant = first.clone();
-        of_same_grant.initialize("2025-11-25");
         assert_eq!(first.legacy_call("first", json!({})).status, 200);
-        for other in [second, of_same_grant] {
-            let reply = other.legacy_call("second", json!({}));
-            assert!(!reply.text().contains(SECRET), "{}", reply.text());
-            assert_eq!(reply.message()["result"]["content"], json!([]));
-        }
+        let reply = second.legacy_call("second", json!({}));
+        assert!(!reply.text().contains(SECRET), "{}", reply.text());
+        assert_eq!(reply.message()["result"]["content"], json!([]));
     }
 }
 

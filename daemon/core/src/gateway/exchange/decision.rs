@@ -8,7 +8,6 @@ use crate::{
         state::{SharedState, Worker},
         tenancy::Tenancy,
     },
-    net::http_client::PoolUser,
     servers::{
         catalog::{ListConnection, PageRequest},
         sessions::{Claims, Session},
@@ -157,11 +156,6 @@ impl Decision {
 
     pub fn session_key(&self) -> Option<u64> {
         self.session.as_ref().map(|session| session.key)
-    }
-
-    #[inline]
-    pub fn pool_user(&self) -> PoolUser {
-        PoolUser::from(&self.caller.bytes).in_session(self.session_key())
     }
 
     pub fn claims(&self) -> Claims {

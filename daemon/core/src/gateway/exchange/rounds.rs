@@ -4,7 +4,6 @@
 
 use crate::{
     base::{clock, tasks::spawn_local},
-    net::http_client::PoolUser,
     servers::{
         sessions::ServerLink,
         upstream::{
@@ -46,7 +45,6 @@ struct Round {
     link: ServerLink,
     call: Call,
     requester: Rc<dyn Fn() -> Requester>,
-    user: PoolUser,
     context: Context,
     events: mpsc::Sender<Result<Bytes, Error>>,
 }
@@ -86,12 +84,7 @@ impl Rounds {
     }
 
     /// The body of the next round, if the server has asked for input. Dropping it ends the round.
-    pub fn next(
-        &mut self,
-        requester: Rc<dyn Fn() -> Requester>,
-        user: PoolUser,
-        context: Context,
-    ) -> Option<Body> {
+    pub fn next(&mut self, requester: Rc<dyn Fn() -> Requester>, context: Context) -> Option<Body> {
         let question = self.question.take()?;
         self.count += 1;
         let is_last = self.count == ROUNDS_MAX;
@@ -100,7 +93,6 @@ impl Rounds {
             link: self.link.clone(),
             call: self.call.clone(),
             requester,
-            user,
             context,
             events,
         };
@@ -209,7 +201,7 @@ impl Round {
             ServerLink::Direct(connection) => {
                 connection
                     .call_for(
-                        self.user,
+                        context.pool_user(),
                         &context.upstreams,
                         call,
                         &context.bounds,

@@ -245,6 +245,5 @@ pub fn next_round(exchange: &mut Exchange) -> Option<Body> {
     rounds.question.as_ref()?;
     rounds.stay_at(address);
     let requester = outgoing::translated_requester(&exchange.decision);
-    let user = exchange.decision.pool_user();
-    rounds.next(Rc::new(requester), user, exchange.decision.context())
+    rounds.next(Rc::new(requester), exchange.decision.context())
 }

@@ -249,7 +249,7 @@ async fn send(
         return Err(Failure::Cancelled);
     }
     let upstreams = &worker.upstreams;
-    let user = decision.pool_user();
+    let user = (&decision.caller.bytes).into();
     let (connection, reply) = match exchange.resources.outgoing.take() {
         Some(Outgoing::Call(connection, call)) => {
             let reply = connection

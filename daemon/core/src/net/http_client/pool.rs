@@ -21,18 +21,9 @@ const DISTRUST_SWEEPS: u32 = 3_600 / SWEEP.as_secs() as u32;
 /// of commands cross threads.
 pub(super) type IdleConnections = Mutex<Pool>;
 
-/// The session, or else the grant, for which a request is sent. The default stands
-/// for the gateway itself.
+/// The grant for which a request is sent. The default stands for the gateway itself.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct PoolUser(u64);
-
-impl PoolUser {
-    /// One of this grant's sessions, by its random key.
-    #[inline]
-    pub fn in_session(self, key: Option<u64>) -> Self {
-        key.map_or(self, Self)
-    }
-}
 
 impl From<&ByteShare> for PoolUser {
     #[inline]
