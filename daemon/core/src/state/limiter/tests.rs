@@ -632,6 +632,7 @@ fn distinct_keys_are_bounded_and_refused_ones_leave_nothing_behind() {
         // Another grant has its own keys.
         let other = Charge {
             scope_value: "grant-2",
+            grant: "grant-2",
             ..keyed(&limit, 77, 3)
         };
         admit(&limiter, other, START).await.unwrap();
