@@ -1,12 +1,17 @@
-//! Reads the files of MCP clients, and translates their entries into servers of a gateway. It
-//! writes nothing: `tollgate import`, `tollgate protect` and the dashboard do that.
+//! Reads the files of MCP clients, and translates their entries into servers of a gateway. `edit`
+//! rewrites their entries in memory, and only `changes` writes.
 
 pub(crate) mod app;
+pub(crate) mod changes;
 pub(crate) mod clients;
 pub(crate) mod command_line;
+pub(crate) mod connection;
 pub(crate) mod document;
+pub(crate) mod edit;
 mod environment;
+pub(crate) mod git;
 pub(crate) mod headers;
+pub(crate) mod layers;
 pub(crate) mod names;
 pub(crate) mod obstacles;
 pub(crate) mod origin;
@@ -15,10 +20,11 @@ mod places;
 pub(crate) mod server;
 pub(crate) mod startup;
 
-use anyhow::Context as _;
+use crate::file;
+use anyhow::{Context as _, bail};
 use document::Document;
 use serde_json::{Map, Value, json};
-use std::path::Path;
+use std::{io, path::Path};
 
 /// Where a gateway with the default listener has its servers.
 pub(crate) const LOCAL_ENDPOINTS: &str = "http://127.0.0.1:7420/mcp";
@@ -49,4 +55,24 @@ pub(crate) fn pasted_server(
     // These would give each of a gateway's callers the files of the user who runs it.
     keys.retain(|key, _| !["same_user", "roots", "pass_env"].contains(&&**key));
     Ok(keys)
+}
+
+/// A path in a command that the user may paste.
+pub(crate) fn quoted(path: &Path) -> String {
+    crate::sys::programs::shell_word(&path.to_string_lossy())
+}
+
+pub(crate) fn read(path: &Path) -> anyhow::Result<Option<String>> {
+    match file::document_to_edit(path) {
+        Ok(text) => Ok(Some(text)),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        Err(error) => bail!("{}: {error}", path.display()),
+    }
+}
+
+/// Whether a program lies in a cache of npx or uvx.
+pub(crate) fn is_in_cache(program: &str) -> bool {
+    Path::new(program)
+        .iter()
+        .any(|name| name == "_npx" || name == "archive-v0")
 }

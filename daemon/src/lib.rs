@@ -3,6 +3,9 @@
 //! Reading order: `main` → `cli/serve` → [`server`] (composition root) → [`gateway`] (a request's way, one folder a
 //! stage) → [`upstream`].
 
+#[macro_use]
+mod terminal;
+
 pub mod admin;
 pub mod cli;
 mod client_files;
@@ -11,6 +14,7 @@ pub mod console;
 pub mod control;
 pub mod figures;
 pub mod policy_form;
+mod protect;
 pub mod server;
 
 pub use data_plane::*;

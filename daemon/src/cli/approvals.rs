@@ -1,6 +1,5 @@
 //! `tollgate approvals`
 
-pub(super) mod directory;
 mod source;
 
 use self::source::Source;

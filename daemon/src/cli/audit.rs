@@ -3,11 +3,11 @@
 mod output;
 mod reader;
 
-use super::{
-    import::{ProtectedServer, overview},
-    status::Gateway,
+use super::status::Gateway;
+use crate::{
+    audit::read::{Cursor, Group, Totals, when},
+    protect::{ProtectedServer, overview},
 };
-use crate::audit::read::{Cursor, Group, Totals, when};
 use clap::ValueEnum as _;
 use output::{Form, Output};
 use proto::{

@@ -14,7 +14,6 @@ mod trial;
 use self::cluster::ClusterResources;
 use self::findings::Findings;
 use super::{
-    import::overview::{RuleFile, unused_policies},
     schema::{self, SchemaFile},
     status::Gateway,
 };
@@ -23,6 +22,7 @@ use crate::{
     config::{self, FileProblem, PolicyDocument, given_secrets},
     control::changes::{self, Configuration},
     file,
+    protect::overview::{RuleFile, unused_policies},
     view::{State, View},
 };
 use anyhow::{Context, anyhow, bail, ensure};

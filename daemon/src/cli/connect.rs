@@ -74,7 +74,7 @@ pub(super) fn url(endpoint: String) -> String {
 
 /// The other side decides. Nothing is counted, held or recorded here, so there is no state directory.
 fn allowing_all() -> anyhow::Result<Setup> {
-    let site = super::wrap::site("connect")?;
+    let site = crate::protect::wraps::policy::site("connect")?;
     let policy = policy::load(r#"{"version": "1", "default": "allow"}"#)
         .and_then(|loaded| policy::compile(&loaded.policy, site));
     Ok(Setup {

@@ -1,10 +1,11 @@
 //! `tollgate dashboard`
 
-use super::{import::WrapAdmin, status::Gateway};
+use super::{protect::WRAP_CHECKS, status::Gateway};
 use crate::{
     admin::{Api, ClientError, Pages as _},
     clock,
     console::{Console, Site},
+    protect::WrapAdmin,
     seal::Sealer,
 };
 use anyhow::{anyhow, ensure};
@@ -88,7 +89,7 @@ fn serve_wraps(request: &NewLink) -> anyhow::Result<ExitCode> {
         .enable_all()
         .build()?;
     tokio::task::LocalSet::new().block_on(&runtime, async {
-        console.clone().start(Api::Local(Arc::new(WrapAdmin)));
+        console.clone().start(Api::Local(Arc::new(WrapAdmin(WRAP_CHECKS))));
         loop {
             let link = console.clone().link(&by, request).map_err(|why| anyhow!(why))?;
             println!("{}", link.url);

@@ -1,25 +1,22 @@
 //! `tollgate import`: plans every change, checks the result, and only then writes.
 
 mod backup;
-mod changes;
-mod edit;
-mod git;
-mod layers;
 mod plan;
-mod protect;
 mod revoke;
 mod setup;
 mod stored;
 mod wrap;
 mod yaml;
 
-pub use protect::{ProtectArgs, run as protect};
-pub(super) use protect::{ProtectedArgs, ProtectedServer, WrapAdmin, overview, protected_states};
+pub use super::protect::{ProtectArgs, run as protect};
 
 use crate::{
     cli::{exposure, service},
-    client_files::{app, clients, command_line, document, names, origin, placeholders, server},
-    config, file,
+    client_files::{
+        app, changes, clients, command_line, document, edit, git, layers, names, origin,
+        placeholders, quoted, read, server,
+    },
+    config,
 };
 use anyhow::{Context, bail};
 use backup::Backups;
@@ -293,17 +290,4 @@ fn policy_argument(text: &str) -> anyhow::Result<(String, String)> {
     let (server, file) = text.split_once('=').context("write it as SERVER=FILE")?;
     let file = absolute(placeholders::with_home(file)?)?;
     Ok((server.to_owned(), file.display().to_string()))
-}
-
-/// A path in a command that the user may paste.
-fn quoted(path: &Path) -> String {
-    crate::sys::programs::shell_word(&path.to_string_lossy())
-}
-
-fn read(path: &Path) -> anyhow::Result<Option<String>> {
-    match file::document_to_edit(path) {
-        Ok(text) => Ok(Some(text)),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        Err(error) => bail!("{}: {error}", path.display()),
-    }
 }

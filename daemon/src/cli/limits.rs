@@ -1,7 +1,7 @@
 //! `tollgate limits`
 
-use super::{import::overview, status::Gateway, table::table};
-use crate::admin::ClientError;
+use super::{status::Gateway, table::table};
+use crate::{admin::ClientError, protect::overview};
 use anyhow::bail;
 use proto::{
     admin::{

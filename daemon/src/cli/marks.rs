@@ -1,11 +1,10 @@
 //! `tollgate marks`
 
-use super::{
-    status::Gateway,
-    table::table,
-    wrap::{block_on, default_states},
+use super::{status::Gateway, table::table};
+use crate::{
+    marks::MarkStore,
+    protect::wraps::{block_on, default_states},
 };
-use crate::marks::MarkStore;
 use anyhow::{Context as _, anyhow, ensure};
 use proto::admin::marks::{ClearMarks, GetMarks, MarkList};
 use proto::marks::PRESUMED;

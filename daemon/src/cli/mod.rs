@@ -1,15 +1,5 @@
 //! The command line: one file a command.
 
-/// Prints one line to standard error. Names in it may come from a file or a server, so they cannot drive the terminal.
-macro_rules! remark {
-    ($($format:tt)*) => { eprintln!("{}", proto::printable::line(&format!($($format)*))) };
-}
-
-/// The same to standard output.
-macro_rules! report {
-    ($($format:tt)*) => { println!("{}", proto::printable::line(&format!($($format)*))) };
-}
-
 mod access;
 mod admin_client;
 mod admin_url;
@@ -36,9 +26,9 @@ mod marks;
 mod nearby;
 mod person;
 pub mod policy;
+mod protect;
 mod remote;
 mod resources;
-mod rule_files;
 pub mod schema;
 pub mod serve;
 pub mod server;
@@ -253,11 +243,4 @@ fn new_file(path: &Path, mode: u32) -> io::Result<File> {
     }
     let mut options = File::options();
     options.write(true).create_new(true).mode(mode).open(path)
-}
-
-/// Whether a program lies in a cache of npx or uvx.
-fn is_in_cache(program: &str) -> bool {
-    Path::new(program)
-        .iter()
-        .any(|name| name == "_npx" || name == "archive-v0")
 }

@@ -1,9 +1,10 @@
 //! Which gateway a command means when it names none, or whether it means the protected servers.
 
-use super::{DEFAULT_CONFIG, import::overview, service};
+use super::{DEFAULT_CONFIG, service};
 use crate::{
     admin::running::{self, GatewayNote, Starting},
     config,
+    protect::overview,
 };
 use anyhow::anyhow;
 use std::{

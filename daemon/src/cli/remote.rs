@@ -1,7 +1,7 @@
 //! A server at a URL of the command line.
 
 use crate::{
-    client_files::clients::App,
+    client_files::{clients::App, connection::AUTHORITY_VARIABLES},
     config::{self, FileProblem, has_password_in_clear},
     credentials::user,
     tls,
@@ -14,21 +14,12 @@ use std::{
     sync::Arc,
 };
 
-/// Each names a PEM file that clients trust beside their usual authorities: those that run on
-/// Node.js, and Codex.
-const AUTHORITY_VARIABLES: [&str; 2] = ["NODE_EXTRA_CA_CERTS", "CODEX_CA_CERTIFICATE"];
 /// Where the families of Linux, and macOS, keep their authorities in one file.
 const SYSTEM_BUNDLES: [&str; 4] = [
     "/etc/ssl/certs/ca-certificates.crt",
     "/etc/pki/ca-trust/extracted/pem/tls-ca-bundle.pem",
     "/etc/ssl/ca-bundle.pem",
     "/etc/ssl/cert.pem",
-];
-/// The variables that decide how a protected URL is reached.
-#[rustfmt::skip]
-pub(super) const CONNECTION_VARIABLES: [&str; 10] = [
-    "HTTPS_PROXY", "https_proxy", "HTTP_PROXY", "http_proxy", "NO_PROXY", "no_proxy",
-    "SSL_CERT_FILE", "SSL_CERT_DIR", AUTHORITY_VARIABLES[0], AUTHORITY_VARIABLES[1],
 ];
 
 // The keys of a server with a `url`, as flags.

@@ -1,11 +1,10 @@
 //! What grants, policies and servers of the cluster have in common on the command line.
 
 use super::{
-    import::overview,
     status::{Gateway, print_json},
     table::{plain, table},
 };
-use crate::file;
+use crate::{file, protect::overview};
 use anyhow::Context as _;
 use bytes::Bytes;
 use proto::{

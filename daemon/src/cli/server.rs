@@ -3,7 +3,6 @@
 pub(super) mod changes;
 pub(super) mod health;
 mod settle;
-pub(super) mod wrap_answers;
 
 use super::{
     connections,

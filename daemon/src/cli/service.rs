@@ -148,7 +148,7 @@ pub(super) fn run(args: &ServiceArgs) -> anyhow::Result<ExitCode> {
 fn plan(home: &Path, config: &Path) -> anyhow::Result<(ServicePlan, Option<PathBuf>)> {
     let program = std::env::current_exe()?;
     ensure!(
-        !super::is_in_cache(&program.to_string_lossy()),
+        !crate::client_files::is_in_cache(&program.to_string_lossy()),
         "this program is in a cache of npx or uvx, which may be emptied: install it first, with `npm install --global` or `uv tool install`"
     );
     ensure!(

@@ -3,12 +3,12 @@
 pub use super::admin_client::Gateway;
 pub(super) use super::admin_client::{print, print_json};
 use super::{
-    import::overview,
     limits::{lost_text, used_up_text},
+    protect::{WRAP_CHECKS, protection_text},
     server::health::{self, WithHealth},
     table::{plain, table},
 };
-use crate::{clock, console::ui::words::counted, control::ReloadState};
+use crate::{clock, console::ui::words::counted, control::ReloadState, protect::overview};
 use proto::{
     admin::{
         Binding, GetStatus, GetView, NodeStatus, ReachedBound, Reload, Status, View,
@@ -36,8 +36,8 @@ pub struct StatusArgs {
 /// Runs `tollgate status`: 1 when the gateway is not ready, or rejected its last reload.
 pub fn run(args: StatusArgs) -> anyhow::Result<ExitCode> {
     if args.wrap || args.gateway.reads_protected() {
-        let status = overview::Protection::read()?;
-        args.gateway.print(&status, overview::Protection::text)?;
+        let status = overview::Protection::read(WRAP_CHECKS)?;
+        args.gateway.print(&status, protection_text)?;
         return Ok(ExitCode::from(u8::from(!status.is_fine())));
     }
     if !args.gateway.is_named() && overview::is_in_use() {

@@ -1,12 +1,15 @@
 //! `tollgate tools`
 
 use super::DEFAULT_CONFIG;
-use super::{import::overview, login, remote::RemoteArgs, status::Gateway, table::table, unusable};
+use super::{
+    login, protect::outlook_text, remote::RemoteArgs, status::Gateway, table::table, unusable,
+};
 use crate::{
     admin::ClientError,
     bounds::Bounds,
     catalog::{Guess, Lister, ToolDefinition},
     config, logs,
+    protect::overview,
     view::{DefinedIn, Rlimits, RunAs, Server, State, StdioTarget, Transport},
 };
 use anyhow::{Context as _, anyhow};
@@ -122,7 +125,7 @@ pub fn run(args: &ToolsArgs) -> anyhow::Result<ExitCode> {
         return Ok(ExitCode::SUCCESS);
     }
     if let Some(outlook) = outlook {
-        super::status::print(overview::outlook_text(outlook).as_bytes())?;
+        super::status::print(outlook_text(outlook).as_bytes())?;
         return Ok(ExitCode::SUCCESS);
     }
     let row = |(tool, guess): (ToolDefinition, Guess)| {

@@ -3,29 +3,21 @@
 mod headers;
 mod policy_file;
 
-use super::{
-    import::{ProtectedArgs, ProtectedServer, protected_states},
-    login::SignInArgs,
-    remote::RemoteArgs,
-};
+use super::{login::SignInArgs, remote::RemoteArgs};
 use crate::{
     audit::DirectoryTrail,
-    bounds::Bounds,
-    clock,
     config::{environment, given_secrets, inline_secrets, units::HumanDuration},
     hash::fingerprint,
     pins::PinStore,
-    state_file::StateFile,
+    protect::{
+        ProtectedArgs, ProtectedServer,
+        wraps::{default_states, policy::PolicyInUse},
+    },
     view::{ApprovalSettings, PinMode, ServerRules},
-    wrap::{self, PolicySource, RuleSetup, Setup, WrappedServer},
+    wrap::{self, RuleSetup, Setup, WrappedServer},
 };
-use anyhow::{Context as _, anyhow, ensure};
+use anyhow::{Context as _, anyhow};
 use clap::{Args as _, FromArgMatches as _, builder::NonEmptyStringValueParser};
-use proto::{
-    doc::{Problem, Severity},
-    limit::HashKey,
-    policy::{self, Baseline, Policy, compile::Site, ir, report::problems_text},
-};
 use std::{
     env,
     ffi::OsString,
@@ -190,19 +182,6 @@ fn is_bare_script(program: &Path) -> bool {
         && !head.contains(&0)
 }
 
-/// A policy with the places that go with it.
-pub(super) struct PolicyInUse {
-    pub policy: Policy,
-    pub state: PathBuf,
-    /// What records call the server.
-    pub server: String,
-    /// What approvals call it, if that is more.
-    pub name_in_approvals: Option<String>,
-    /// The client and the project that records name.
-    pub origin: Option<(String, String)>,
-    pub later_policies: Option<PolicySource>,
-}
-
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 enum Recording {
     /// Start even if the file cannot be opened yet
@@ -252,58 +231,6 @@ pub fn run(mut args: WrapArgs) -> anyhow::Result<ExitCode> {
         .iter_mut()
         .for_each(|rules| rules.server.credentials = Arc::clone(&credentials));
     wrap::run(server, setup)
-}
-
-/// Refuses a policy with rules that need a gateway, and gives placeholders the key that all `wrap`s of the user share.
-fn fit_to_wrap(policy: &mut Policy) -> anyhow::Result<()> {
-    let uses = &policy.uses;
-    ensure!(
-        !uses.reads_claims,
-        "the policy reads the caller's claims, and nobody signs in to `wrap`: use it with `tollgate serve`, or write the values themselves"
-    );
-    ensure!(
-        uses.deciders.is_empty(),
-        "the policy has `authorize`, and only a gateway's configuration can name `deciders`: use it with `tollgate serve`"
-    );
-    let uses_marks = !uses.marks_set.is_empty() || !uses.marks_read.is_empty();
-    let directory = default_states();
-    ensure!(
-        directory.is_some() || !uses_marks,
-        "the policy has marks, which all `wrap`s of a user share in the home directory, and there is none: set HOME or XDG_STATE_HOME"
-    );
-    if uses.leaves_placeholders {
-        let kept = directory
-            .context("there is no home directory")
-            .and_then(|directory| placeholder_key(&directory));
-        policy.mask_key = kept.unwrap_or_else(|error| {
-            remark!("tollgate: warning: your other servers will not know that a placeholder must not be written back: {error:#}");
-            HashKey(clock::random())
-        });
-    }
-    Ok(())
-}
-
-fn placeholder_key(directory: &Path) -> anyhow::Result<HashKey> {
-    #[derive(serde::Serialize, serde::Deserialize)]
-    struct Stored {
-        version: u32,
-        key: [u8; 16],
-    }
-    let file = StateFile {
-        path: directory.join(wrap::PLACEHOLDER_KEY),
-        version_max: 1,
-        bytes_max: 1 << 10,
-        without_it: "to get a new key",
-    };
-    let _lock = file
-        .lock()
-        .with_context(|| directory.display().to_string())?;
-    if let Some(Stored { key, .. }) = file.read()? {
-        return Ok(HashKey(key));
-    }
-    let key = clock::random();
-    file.write(&Stored { version: 1, key })?;
-    Ok(HashKey(key))
 }
 
 /// All that can choose the server or its account, and the server in a few words.
@@ -363,47 +290,6 @@ fn trail(recording: Recording, used: &PolicyInUse) -> anyhow::Result<Option<Dire
     Ok(Some(trail))
 }
 
-pub(super) fn compile(text: &str, file: &str, baseline: &Baseline) -> anyhow::Result<Policy> {
-    compile_loaded(&load(text, file)?, file, baseline)
-}
-
-fn unusable(problems: &[Problem], file: &str) -> anyhow::Error {
-    anyhow!(
-        "the policy cannot be used\n{}",
-        problems_text(problems, file).trim_end()
-    )
-}
-
-/// Reads a policy's text, which is that of the `file`, and tells its warnings.
-fn load(text: &str, file: &str) -> anyhow::Result<ir::Policy> {
-    let loaded = policy::load(text).map_err(|problems| unusable(&problems, file))?;
-    let warnings = loaded
-        .remarks
-        .iter()
-        .filter(|remark| remark.severity == Severity::Warning);
-    for line in problems_text(&warnings.cloned().collect::<Vec<_>>(), file).lines() {
-        remark!("tollgate: {line}");
-    }
-    Ok(loaded.policy)
-}
-
-pub(super) fn compile_loaded(
-    loaded: &ir::Policy,
-    file: &str,
-    baseline: &Baseline,
-) -> anyhow::Result<Policy> {
-    let folded = baseline.over(loaded, wrap::NAME);
-    let mut policy =
-        policy::compile(&folded, site(file)?).map_err(|problems| unusable(&problems, file))?;
-    fit_to_wrap(&mut policy)?;
-    if policy.approvers().next().is_some() {
-        remark!(
-            "tollgate: warning: only you answer here, by your user's name: leave `by` and `needs` out of the policy"
-        );
-    }
-    Ok(policy)
-}
-
 fn setup(args: &WrapArgs) -> anyhow::Result<Setup> {
     // The same server is started from many folders.
     let address = format!("{:?}", (&args.upstream, &args.command));
@@ -443,38 +329,4 @@ fn setup(args: &WrapArgs) -> anyhow::Result<Setup> {
         server_identity,
         server_label,
     })
-}
-
-/// Where the policy with this name applies.
-pub(super) fn site(policy: &str) -> anyhow::Result<Site<'_>> {
-    Ok(Site {
-        server: wrap::NAME,
-        policy,
-        // Keys of counters never leave the user's own directory.
-        secret: &HashKey([0; 16]),
-        sessions_per_grant: Bounds::default().session_limit_factor.try_into()?,
-    })
-}
-
-/// The directory of all state directories that nobody has named.
-pub(super) fn default_states() -> Option<PathBuf> {
-    let named = env::var_os("XDG_STATE_HOME").map(PathBuf::from);
-    let base = named.filter(|base| base.is_absolute());
-    let base = base.or_else(|| Some(env::home_dir()?.join(".local").join("state")))?;
-    Some(base.join("tollgate").join("wrap"))
-}
-
-/// That directory, and the one of the servers that `protect` has wrapped if it is another.
-pub(super) fn all_states() -> Vec<PathBuf> {
-    let mut all = Vec::from_iter(default_states().into_iter().chain(protected_states().ok()));
-    all.dedup();
-    all
-}
-
-/// Runs work on the files of `wrap`s for another command.
-pub(super) fn block_on<T>(work: impl Future<Output = T>) -> anyhow::Result<T> {
-    Ok(tokio::runtime::Builder::new_current_thread()
-        .enable_time()
-        .build()?
-        .block_on(work))
 }

@@ -11,6 +11,7 @@ use std::collections::BTreeMap;
 const MODULES: &[(&str, &[&str])] = &[
     ("cli", &["gateway"]),
     ("server", &[]),
+    ("protect", &["gateway", "cluster"]),
     ("console", &["gateway", "cluster", "AdminState"]),
     ("admin", &["gateway"]),
     ("client_files", &["gateway", "cluster"]),
@@ -18,6 +19,7 @@ const MODULES: &[(&str, &[&str])] = &[
     ("control", &["gateway"]),
     ("figures", &[]),
     ("config", &[]),
+    ("terminal", &[]),
     ("front/wrap", &["cluster", "admit"]),
     ("front/downstream", &["policy", "upstream"]),
     (

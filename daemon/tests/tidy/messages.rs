@@ -29,7 +29,7 @@ const EXEMPT: &[(&str, usize, &str)] = &[
     ("daemon/core/src/audit/read/effects.rs", 1, "the reason in an audit line"),
     ("daemon/core/src/auth/credentials/record.rs", 1, "why a stored connection has ended"),
     ("daemon/core/src/base/view/withdrawn_proofs.rs", 1, "the names of withdrawn proofs"),
-    ("daemon/src/cli/import/protect/server.rs", 1, "the label of a wrap's approval"),
+    ("daemon/src/protect/server.rs", 1, "the label of a wrap's approval"),
     ("daemon/src/cli/service/manager.rs", 1, "the comment that marks a service as Tollgate's"),
     ("proto/src/grant.rs", 1, "the label of an imported grant"),
     ("proto/src/policy/dialect/limit.rs", 1, "the syntax `5 per minute`"),

@@ -1,10 +1,13 @@
 //! Where `tollgate approvals` finds calls that wait: at a gateway, and in the state directories of the user's wraps.
 
-use super::{
-    details,
-    directory::{self, all_pages},
+use super::details;
+use crate::{
+    cli::status::Gateway,
+    protect::{
+        overview,
+        wraps::directory::{self, all_pages},
+    },
 };
-use crate::cli::{import::overview, status::Gateway};
 use anyhow::{anyhow, ensure};
 use proto::{
     admin::approvals::{AnswerApproval, Approval, Approvals, GetApproval},

@@ -7,11 +7,9 @@ use crate::{
         SharedFile,
         read::{Census, Question, Source, merge, rotated_files},
     },
-    cli::{
-        status::Gateway,
-        wrap::{all_states, default_states},
-    },
+    cli::status::Gateway,
     clock,
+    protect::wraps::{all_states, default_states},
 };
 use anyhow::{Context as _, anyhow, ensure};
 use platform::sys::OpenOptionsExt as _;

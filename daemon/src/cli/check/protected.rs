@@ -1,7 +1,7 @@
 //! `tollgate check` of the files that `tollgate protect` has written.
 
 use super::{CheckArgs, Checked, findings::Findings, report_policy};
-use crate::cli::import::overview::{RuleFile, RuleKind, load_server_file};
+use crate::protect::overview::{RuleFile, RuleKind, load_server_file};
 use anyhow::ensure;
 
 /// Prints a file's problems; returns nothing if there is an error.

@@ -12,10 +12,7 @@ use super::{
     edit, names, placeholders, read,
 };
 use crate::{
-    cli::{exposure, wrap::default_states},
-    clock,
-    config::Loaded,
-    hash::fingerprint,
+    cli::exposure, clock, config::Loaded, hash::fingerprint, protect::wraps::default_states,
 };
 use anyhow::Context as _;
 use platform::sys;

@@ -237,7 +237,7 @@ impl<'a> Plan<'a> {
         {
             said.push("warning: an update of the plugin or extension replaces this file, and its servers then have no policy: import the new one".into());
         }
-        if crate::cli::is_in_cache(program)
+        if crate::client_files::is_in_cache(program)
             && self
                 .entries
                 .iter()

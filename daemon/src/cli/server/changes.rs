@@ -1,8 +1,9 @@
 //! `tollgate server diff` and `tollgate server accept`
 
 use crate::{
-    cli::{status::Gateway, wrap::block_on},
+    cli::status::Gateway,
     pins::{PinStore, Pins, comparison, set_digest},
+    protect::wraps::block_on,
 };
 use anyhow::{Context as _, anyhow, bail, ensure};
 use proto::{

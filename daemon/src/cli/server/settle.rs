@@ -1,15 +1,14 @@
 //! `tollgate server settle` and `tollgate server settled`
 
-use super::wrap_answers::WrapAnswers;
 use crate::{
     cli::{
         status::Gateway,
         table::table,
         tools::{arguments, list_by_gateway},
-        wrap::{all_states, block_on},
     },
     clock,
     pins::PinStore,
+    protect::wraps::{all_states, answers::WrapAnswers, block_on},
 };
 use anyhow::{Context as _, Error, ensure};
 use proto::{

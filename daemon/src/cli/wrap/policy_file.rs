@@ -1,13 +1,15 @@
 //! The file of `--policy`. Records call the server by its name, and its path names the counters.
 
-use super::{PolicyInUse, WrapArgs, compile, default_states};
+use super::WrapArgs;
 use crate::{
-    cli::{
-        exposure,
-        rule_files::{RuleFiles, follow},
-    },
+    cli::exposure,
     file,
     hash::fingerprint,
+    protect::wraps::{
+        default_states,
+        policy::{PolicyInUse, compile},
+        rule_files::{RuleFiles, follow},
+    },
 };
 use anyhow::Context as _;
 use proto::policy::{Baseline, Policy};

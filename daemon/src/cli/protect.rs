@@ -1,0 +1,207 @@
+//! `tollgate protect`: its arguments, its questions and what it prints. [`crate::protect`] plans and
+//! makes the changes.
+
+mod allow;
+mod status;
+
+pub(super) use status::{outlook_text, protection_text};
+
+use super::{login, status::print_json, table::table, wrap};
+use crate::protect::{Plan, Request, ServerRow, State, UNSEEN, WrapChecks, shown};
+use anyhow::{bail, ensure};
+use proto::policy::Posture;
+use serde_json::json;
+use std::{
+    io::{self, IsTerminal as _},
+    path::PathBuf,
+    process::ExitCode,
+};
+
+pub(super) const WRAP_CHECKS: WrapChecks = WrapChecks {
+    check_words: wrap::check_words,
+    is_signed_in: login::is_signed_in,
+};
+
+/// Arguments of `tollgate protect`.
+#[derive(Debug, clap::Args)]
+#[command(
+    after_help = "Your clients go on starting their own servers, and no daemon runs. Run it again after you add a server.
+
+Examples:
+  tollgate protect
+  tollgate protect --dry-run
+  tollgate protect --yes ~/.cursor/mcp.json
+  tollgate protect --posture read-only
+  tollgate protect --allow github/merge_pull_request
+  tollgate protect --undo"
+)]
+pub struct ProtectArgs {
+    /// Files of clients [default: your own, and those of the project around the working directory]
+    #[arg(value_name = "FILE")]
+    files: Vec<PathBuf>,
+    /// What holds for all your servers: ask, read-only or open [default: as it is, and at first ask]
+    #[arg(long, value_name = "POSTURE")]
+    posture: Option<Posture>,
+    /// Also protect this server at a URL, although it may need a sign-in. May be repeated
+    #[arg(long, value_name = "SERVER")]
+    include: Vec<String>,
+    /// Take Tollgate out of these files again
+    #[arg(long, conflicts_with_all = ["posture", "include"])]
+    undo: bool,
+    /// With --undo: in all projects on this machine, as before you uninstall Tollgate
+    #[arg(long, requires = "undo", conflicts_with = "files")]
+    all: bool,
+    /// Change the files without asking
+    #[arg(short, long)]
+    yes: bool,
+    /// Only show what would be changed
+    #[arg(long)]
+    dry_run: bool,
+    /// Print one JSON object, with `servers`, `changed` and `remarks`
+    #[arg(long)]
+    json: bool,
+    #[command(flatten)]
+    exception: allow::ExceptionArgs,
+}
+
+/// Runs `tollgate protect`.
+pub fn run(args: &ProtectArgs) -> anyhow::Result<ExitCode> {
+    if args.exception.is_given() {
+        return allow::run(&args.exception, &args.files);
+    }
+    let request = Request {
+        files: args.files.clone(),
+        posture: args.posture,
+        include: args.include.clone(),
+        all: args.all,
+        checks: WRAP_CHECKS,
+    };
+    let make = || {
+        if args.undo {
+            Plan::to_undo(&request)
+        } else {
+            Plan::to_protect(&request)
+        }
+    };
+    let mut plan = make()?;
+    if !args.json {
+        show(&plan, args);
+    }
+    let has_work = !plan.changed.is_empty() || plan.changes_baseline;
+    if has_work && !args.dry_run && !args.yes {
+        ensure!(
+            !args.json,
+            "nothing was changed: --json needs --yes or --dry-run"
+        );
+        confirm(&question(&plan), "give --yes")?;
+        // A client may have written its file while the question was open.
+        let shown = std::mem::replace(&mut plan, make()?);
+        ensure!(
+            shown.servers == plan.servers,
+            "nothing was changed: the files have changed meanwhile, so run this again"
+        );
+    }
+    let report = json!({
+        "servers": plan.servers,
+        "changed": Vec::from_iter(plan.changed.iter().map(|(path, _)| path)),
+        "remarks": plan.remarks,
+        "dry_run": args.dry_run,
+    });
+    let closing = closing(&plan, args, has_work);
+    let code = ExitCode::from(u8::from(plan.has_failed));
+    if !args.dry_run {
+        plan.commit()?;
+    }
+    if args.json {
+        print_json(&report)?;
+    } else {
+        closing.iter().for_each(|line| report!("{line}"));
+    }
+    Ok(code)
+}
+
+fn show(plan: &Plan, args: &ProtectArgs) {
+    let is_listed = |row: &&ServerRow| row.state != State::NotProtected;
+    let listed = Vec::from_iter(plan.servers.iter().filter(is_listed));
+    let rows = listed
+        .chunk_by(|one, other| one.file == other.file)
+        .map(|rows| {
+            let names = rows.iter().map(|row| {
+                let is_old = row.state == State::Protected && !plan.changed.is_empty();
+                let name = row.name.as_deref().unwrap_or_default();
+                format!("{name}{}", if is_old { " (protected already)" } else { "" })
+            });
+            [
+                rows[0].client.to_owned(),
+                shown(&rows[0].file),
+                Vec::from_iter(names).join(", "),
+            ]
+        });
+    if !listed.is_empty() {
+        print!("{}", table(&["CLIENT", "FILE", "SERVERS"], &[], rows));
+    }
+    for row in &plan.servers {
+        if let Some(why) = &row.not_started {
+            report!("Not started: {} ({}): {why}", row.title(), row.client);
+        } else if let Some(why) = &row.why {
+            report!("Not protected: {} ({}): {why}", row.title(), row.client);
+        }
+    }
+    if !args.undo {
+        report!("{UNSEEN}");
+    }
+    plan.remarks.iter().for_each(|remark| remark!("{remark}"));
+}
+
+fn question(plan: &Plan) -> String {
+    let what = match plan.changed.len() {
+        0 => "Change the baseline?".to_owned(),
+        1 => "Change 1 file?".to_owned(),
+        count => format!("Change {count} files?"),
+    };
+    format!("{} {what}", plan.effect)
+}
+
+fn closing(plan: &Plan, args: &ProtectArgs, has_work: bool) -> Vec<String> {
+    let is_protected = |row: &ServerRow| matches!(row.state, State::New | State::Protected);
+    let mut lines = vec![String::new()];
+    if args.dry_run && has_work {
+        lines.push(format!(
+            "{} Nothing was changed, because of --dry-run.",
+            plan.effect
+        ));
+    } else if !plan.changed.is_empty() {
+        lines.push(format!("{} Restart your clients.", plan.effect));
+    } else if plan.servers.iter().any(is_protected) || has_work {
+        lines.push(format!("{} No client's file needs a change.", plan.effect));
+    } else {
+        lines.push("Nothing was changed.".to_owned());
+    }
+    if plan.servers.iter().any(is_protected) && !args.dry_run {
+        lines.extend(
+                [
+                    "  tollgate dashboard         shows what your agents do, and the calls that wait for you",
+                    "  tollgate status            lists what is protected, what is not, and your exceptions",
+                    "  tollgate protect --undo    puts your files back",
+                    "The baseline and a policy for each server are in ~/.config/tollgate.",
+                ]
+                .map(String::from),
+            );
+    }
+    lines
+}
+
+/// `otherwise` says what to do without a terminal.
+fn confirm(question: &str, otherwise: &str) -> anyhow::Result<()> {
+    ensure!(
+        io::stdin().is_terminal(),
+        "nothing was changed, because there is no terminal to ask in: {otherwise}"
+    );
+    eprint!("\n{} [y/N] ", proto::printable::line(question));
+    let mut line = String::new();
+    io::stdin().read_line(&mut line)?;
+    if !["y", "yes"].contains(&&*line.trim().to_lowercase()) {
+        bail!("nothing was changed");
+    }
+    Ok(())
+}

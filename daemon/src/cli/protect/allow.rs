@@ -1,0 +1,81 @@
+//! `tollgate protect --allow`, `--unmask` and `--revoke`.
+
+use super::confirm;
+use crate::protect::{
+    allow::{WantedException, revoke},
+    shown,
+};
+use std::{path::PathBuf, process::ExitCode};
+
+const OTHER_OPTIONS: [&str; 6] = ["posture", "include", "undo", "yes", "dry_run", "json"];
+
+#[derive(Debug, Default, clap::Args)]
+#[group(conflicts_with_all = OTHER_OPTIONS)]
+pub(super) struct ExceptionArgs {
+    /// Let one tool of a protected server pass without asking, until its command, URL or
+    /// variables change
+    #[arg(long, value_name = "SERVER/TOOL")]
+    allow: Option<String>,
+    /// Allow only the call with exactly these arguments. May be repeated
+    #[arg(long, value_name = "NAME=VALUE", requires = "allow")]
+    with: Vec<String>,
+    /// An argument of that call that may have any value, or be left out. May be repeated
+    #[arg(long, value_name = "NAME", requires = "with")]
+    with_any: Vec<String>,
+    /// Allow the tool although it can run any code
+    #[arg(long, requires = "allow")]
+    any_code: bool,
+    /// Lift the baseline's mask for a server, or for one of its fields
+    #[arg(long, value_name = "SERVER[/FIELD]", conflicts_with_all = ["allow", "with", "any_code"])]
+    unmask: Option<String>,
+    /// Remove the exceptions of a server, or those for one tool or field
+    #[arg(long, value_name = "SERVER[/NAME]", conflicts_with_all = ["allow", "with", "any_code", "unmask"])]
+    revoke: Option<String>,
+}
+
+impl ExceptionArgs {
+    pub(super) fn is_given(&self) -> bool {
+        self.named().is_some()
+    }
+
+    fn named(&self) -> Option<&str> {
+        self.allow
+            .as_deref()
+            .or(self.unmask.as_deref())
+            .or(self.revoke.as_deref())
+    }
+}
+
+pub(super) fn run(args: &ExceptionArgs, files: &[PathBuf]) -> anyhow::Result<ExitCode> {
+    if let Some(named) = &args.revoke {
+        let (label, removed) = revoke(named, files)?;
+        report!(
+            "These exceptions of {label} were removed: {}.",
+            removed.join("; ")
+        );
+        return Ok(ExitCode::SUCCESS);
+    }
+    let wanted = WantedException {
+        named: args.named().unwrap_or_default(),
+        is_for_tool: args.allow.is_some(),
+        with: &args.with,
+        with_any: &args.with_any,
+        any_code: args.any_code,
+    };
+    let proposed = wanted.propose(files)?;
+    let otherwise = "a person gives an exception, so run this in a terminal";
+    confirm(&proposed.question, otherwise)?;
+    if let Some(risk) = &proposed.risk {
+        confirm(
+            &format!("{risk}; --with NAME=VALUE alone would allow only one call. Allow any code?"),
+            otherwise,
+        )?;
+    }
+    let file = proposed.give()?;
+    report!(
+        "The baseline no longer {}. {} has the exception, and --revoke removes it. Rules in the server's own policy still apply.",
+        proposed.effect,
+        shown(&file)
+    );
+    Ok(ExitCode::SUCCESS)
+}

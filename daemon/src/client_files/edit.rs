@@ -1,0 +1,201 @@
+//! Changes a client's file, and leaves its other bytes as they are.
+
+use super::{
+    clients::Format,
+    document::{Document, Entry, members},
+};
+use crate::config;
+use anyhow::{Context as _, ensure};
+use jsonc_parser::{ast, common::Ranged as _, parse_to_ast};
+use serde::Serialize as _;
+use serde_json::{Value, json};
+use std::{collections::HashMap, ops::Range};
+use toml_edit::{DocumentMut, Item, ser::ValueSerializer};
+
+/// Most keys that lead to an entry.
+const KEYS_MAX: usize = 4;
+
+/// Entries of a file, each with what takes its place.
+pub(crate) type Replacements<'a> = Vec<(&'a Entry, Value)>;
+
+/// The client's file with these entries replaced.
+pub(crate) fn replace(file: &Document, new: &Replacements<'_>) -> anyhow::Result<String> {
+    match file.origin.app.client().format {
+        Format::Json => replace_in_json(file, new),
+        Format::Toml => replace_in_toml(file, new),
+        Format::Yaml => replace_in_yaml(file, new),
+    }
+}
+
+fn replace_in_json(file: &Document, new: &Replacements<'_>) -> anyhow::Result<String> {
+    let (text, places) = (&file.text, Places::of(&file.text)?);
+    let line_end = if text.contains("\r\n") { "\r\n" } else { "\n" };
+    let lines: Vec<usize> = text.match_indices('\n').map(|(at, _)| at + 1).collect();
+    let mut edits = Vec::new();
+    for (entry, value) in new {
+        let range = places.get(entry)?;
+        let value = file.origin.app.own_shape(value);
+        let before = &lines[..lines.partition_point(|start| *start <= range.start)];
+        let line = &text[before.last().copied().unwrap_or(0)..];
+        let new_line = format!("{line_end}{}", indentation(line));
+        edits.push((range, format!("{value:#}").replace('\n', &new_line)));
+    }
+    Ok(splice(text, edits))
+}
+
+/// An entry is the line of its name, and the lines below it that are indented further.
+fn replace_in_yaml(file: &Document, new: &Replacements<'_>) -> anyhow::Result<String> {
+    let text = &file.text;
+    let line_end = if text.contains("\r\n") { "\r\n" } else { "\n" };
+    let mut lines: Vec<String> = text.split_inclusive('\n').map(str::to_owned).collect();
+    let is_content = |line: &str| !line.trim().is_empty() && !line.trim_start().starts_with('#');
+    for (entry, value) in new {
+        let at = entry.at.map_or(0, |at| at.line as usize).saturating_sub(1);
+        let Some([first, rest @ ..]) = lines.get_mut(at..) else {
+            continue;
+        };
+        let indent = indentation(first).to_owned();
+        let is_inside = |line: &str| indentation(line).len() > indent.len();
+        let end = rest
+            .iter()
+            .position(|line| is_content(line) && !is_inside(line))
+            .unwrap_or(rest.len());
+        let last = rest[..end]
+            .iter()
+            .rposition(|line| is_inside(line) && !line.trim().is_empty());
+        rest[..last.map_or(0, |last| last + 1)].fill(String::new());
+        let block = config::yaml(&json!({ &entry.name: file.origin.app.own_shape(value) }));
+        *first = block
+            .lines()
+            .flat_map(|line| [&*indent, line, line_end])
+            .collect();
+    }
+    let changed = lines.concat();
+    let new: HashMap<_, _> = new
+        .iter()
+        .map(|(entry, value)| (&entry.keys, value))
+        .collect();
+    let expected = file
+        .entries
+        .iter()
+        .map(|entry| new.get(&entry.keys).copied().unwrap_or(&entry.value));
+    ensure!(
+        file.with_text(&changed).is_ok_and(|found| found
+            .entries
+            .iter()
+            .map(|entry| &entry.value)
+            .eq(expected)),
+        "its entries cannot be changed one by one: begin each on a line of its own, without anchors or braces around them"
+    );
+    Ok(changed)
+}
+
+fn replace_in_toml(file: &Document, new: &Replacements<'_>) -> anyhow::Result<String> {
+    let mut toml: DocumentMut = file.text.parse()?;
+    for (entry, value) in new {
+        let mut keys = entry.keys.iter();
+        let item = keys.try_fold(toml.as_item_mut(), |item, key| item.get_mut(key));
+        let table = item.and_then(Item::as_table_like_mut);
+        let (table, old) = (table.context("a server is no table")?, &entry.value);
+        for (key, _) in members(old).filter(|(key, _)| value.get(key).is_none()) {
+            table.remove(key);
+        }
+        for (key, value) in members(value).filter(|(key, value)| old[key] != **value) {
+            table.insert(key, Item::Value(value.serialize(ValueSerializer::new())?));
+        }
+    }
+    // The library writes neither a byte order mark nor carriage returns.
+    let mut text = toml.to_string();
+    if file.text.contains("\r\n") {
+        text = text.replace("\r\n", "\n").replace('\n', "\r\n");
+    }
+    if file.text.starts_with('\u{feff}') && !text.starts_with('\u{feff}') {
+        text.insert(0, '\u{feff}');
+    }
+    Ok(text)
+}
+
+/// The client's file with its imported entries as the backup has them. Whatever else was changed since stays.
+pub(crate) fn restore(file: &Document, backup: &Document) -> anyhow::Result<String> {
+    restore_some(file, backup, |_| true)
+}
+
+/// The same for those of the entries that are chosen.
+pub(crate) fn restore_some(
+    file: &Document,
+    backup: &Document,
+    is_chosen: impl Fn(&Entry) -> bool,
+) -> anyhow::Result<String> {
+    let originals = backup.entries.iter().filter(|entry| !entry.is_imported());
+    let originals: HashMap<_, _> = originals.map(|entry| (&entry.keys, entry)).collect();
+    let pairs = file.imported().filter(|entry| is_chosen(entry));
+    let pairs = pairs.filter_map(|entry| Some((entry, *originals.get(&entry.keys)?)));
+    let pairs: Vec<(&Entry, &Entry)> = pairs.collect();
+    if file.origin.app.client().format != Format::Json {
+        // An entry is not one piece of text here. Its layout comes back only if nothing else was changed.
+        let forth = pairs.iter().map(|(now, was)| (*was, now.value.clone()));
+        let back = pairs.iter().map(|(now, was)| (*now, was.value.clone()));
+        return match replace(backup, &forth.collect())? == file.text {
+            true => Ok(backup.text.clone()),
+            false => replace(file, &back.collect()),
+        };
+    }
+    let (here, there) = (Places::of(&file.text)?, Places::of(&backup.text)?);
+    let mut edits = Vec::new();
+    for (now, was) in pairs {
+        edits.push((here.get(now)?, backup.text[there.get(was)?].to_owned()));
+    }
+    Ok(splice(&file.text, edits))
+}
+
+/// Where the values are in JSON, which may have comments, by the keys that lead to them.
+struct Places(HashMap<Vec<String>, Range<usize>>);
+
+impl Places {
+    fn of(text: &str) -> anyhow::Result<Self> {
+        let json = text.trim_start_matches('\u{feff}');
+        let skipped = text.len() - json.len();
+        // Some editors leave these behind the text.
+        let json = json.trim_end_matches(['\0', '\u{1a}']);
+        let parsed = parse_to_ast(json, &Default::default(), &Default::default());
+        let mut places = Self(HashMap::new());
+        if let Some(root) = &parsed.context("it is not JSON")?.value {
+            places.add(root, &mut Vec::new(), skipped);
+        }
+        Ok(places)
+    }
+
+    fn add(&mut self, value: &ast::Value<'_>, keys: &mut Vec<String>, skipped: usize) {
+        let object = value.as_object().filter(|_| keys.len() < KEYS_MAX);
+        for member in object.into_iter().flat_map(|object| &object.properties) {
+            let range = member.value.range();
+            keys.push(member.name.as_str().to_owned());
+            self.0
+                .insert(keys.clone(), skipped + range.start..skipped + range.end);
+            self.add(&member.value, keys, skipped);
+            keys.pop();
+        }
+    }
+
+    fn get(&self, entry: &Entry) -> anyhow::Result<Range<usize>> {
+        let range = self.0.get(&entry.keys).cloned();
+        range.with_context(|| format!("`{}` is not written as JSON", entry.name))
+    }
+}
+
+/// The text with these ranges replaced. Of ranges that overlap, the first counts.
+pub(crate) fn splice(text: &str, mut edits: Vec<(Range<usize>, String)>) -> String {
+    edits.sort_by_key(|(range, _)| range.start);
+    let (mut out, mut done) = (String::new(), 0);
+    for (range, new) in edits {
+        if let Some(kept) = text.get(done..range.start) {
+            out.extend([kept, &new]);
+            done = range.end;
+        }
+    }
+    out + &text[done..]
+}
+
+pub(crate) fn indentation(line: &str) -> &str {
+    &line[..line.len() - line.trim_start_matches([' ', '\t']).len()]
+}

@@ -1,0 +1,195 @@
+//! `tollgate protect`: puts `tollgate wrap` before the servers in all files of a user's clients
+//! (docs/src/protect.md).
+//!
+//! `discovery` finds the files, `survey` decides about each server, and `entry` rewrites one.
+//! `plan` or `undo` collects all changes, which are written together or not at all.
+//!
+//! When a client starts such an entry, `located` finds it in its file, `registry` says whose rules
+//! apply, and `rules` reads them. `targets` foresees that for each entry, `named` chooses among
+//! them for a command, and `admin` shows them to the dashboard.
+//!
+//! The arguments, the questions and the texts of the commands are in `cli/protect`.
+
+mod admin;
+pub(crate) mod allow;
+mod change;
+mod discovery;
+mod entry;
+mod exceptions;
+mod first_format;
+mod guarded;
+mod located;
+mod named;
+mod outlook;
+pub(crate) mod overview;
+mod plan;
+mod plan_rules;
+mod policy_folder;
+mod program;
+mod registry;
+mod remote;
+mod repository;
+mod rules;
+mod server;
+mod server_file;
+mod survey;
+mod targets;
+mod undo;
+pub(crate) mod wraps;
+
+pub(crate) use admin::WrapAdmin;
+pub(crate) use server::{ProtectedArgs, ProtectedServer};
+pub(crate) use survey::UNSEEN;
+use survey::{Coverage, coverage};
+pub(crate) use targets::described;
+
+use crate::client_files::{
+    changes::Changes,
+    clients::App,
+    document::{Document, Entry},
+    read,
+};
+use anyhow::ensure;
+use proto::policy::Posture;
+use serde::Serialize;
+use std::{
+    env,
+    path::{Path, PathBuf},
+};
+
+/// What a run of `protect` is to do.
+pub(crate) struct Request {
+    /// Without any, the user's own files and those of the present project are meant.
+    pub files: Vec<PathBuf>,
+    pub posture: Option<Posture>,
+    /// The servers that are to be rewritten although that is in doubt.
+    pub include: Vec<String>,
+    /// An undo covers all known projects.
+    pub all: bool,
+    pub checks: WrapChecks,
+}
+
+/// The questions about a rewritten entry that only the command line of `wrap` can answer.
+#[derive(Clone, Copy)]
+pub(crate) struct WrapChecks {
+    /// Fails if `wrap` would reject these words.
+    pub check_words: fn(&[String]) -> anyhow::Result<()>,
+    /// Whether the user has signed in to the server at this URL.
+    pub is_signed_in: fn(&str) -> bool,
+}
+
+/// What becomes of an entry, or of a file that cannot be read.
+#[derive(Debug, PartialEq, Serialize)]
+pub(crate) struct ServerRow {
+    pub client: &'static str,
+    pub file: PathBuf,
+    pub name: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub project: Option<PathBuf>,
+    pub state: State,
+    /// Why its client does not start it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub not_started: Option<String>,
+    /// Why it is not protected, and what to do.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub why: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    policy: Option<PathBuf>,
+    /// Further policies that apply to it.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    other_policies: Vec<PathBuf>,
+    /// The tools that ask again, because the entry or its clone has changed.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    lapsed_exceptions: Vec<String>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum State {
+    /// This run protects it.
+    New,
+    Protected,
+    NotProtected,
+    /// This run takes Tollgate out of it.
+    Restored,
+}
+
+impl ServerRow {
+    fn of_entry(file: &Document, entry: &Entry, state: State) -> Self {
+        Self {
+            project: file.project(entry).map(Path::to_owned),
+            ..Self::new(file.origin.app, &file.path, Some(entry.title()), state)
+        }
+    }
+
+    fn new(app: App, file: &Path, name: Option<String>, state: State) -> Self {
+        Self {
+            client: app.client().name,
+            file: file.to_owned(),
+            name,
+            project: None,
+            not_started: None,
+            state,
+            why: None,
+            policy: None,
+            other_policies: Vec::new(),
+            lapsed_exceptions: Vec::new(),
+        }
+    }
+
+    fn leave(&mut self, why: String) {
+        self.state = State::NotProtected;
+        self.why = Some(why);
+    }
+
+    pub(crate) fn title(&self) -> String {
+        self.name.clone().unwrap_or_else(|| shown(&self.file))
+    }
+}
+
+#[derive(Default)]
+pub(crate) struct Plan {
+    pub servers: Vec<ServerRow>,
+    /// The clients' files that change, each with the text that it must still have.
+    pub changed: Vec<(PathBuf, String)>,
+    changes: Changes,
+    registry: Option<registry::Registry>,
+    pub remarks: Vec<String>,
+    /// What the baseline will do, as a sentence.
+    pub effect: String,
+    pub changes_baseline: bool,
+    /// An undo leaves Tollgate in a file.
+    pub has_failed: bool,
+}
+
+impl Plan {
+    pub(crate) fn to_protect(request: &Request) -> anyhow::Result<Self> {
+        plan::make(request)
+    }
+
+    pub(crate) fn to_undo(request: &Request) -> anyhow::Result<Self> {
+        undo::plan(request)
+    }
+
+    pub(crate) fn commit(self) -> anyhow::Result<()> {
+        for (path, text) in &self.changed {
+            ensure!(
+                read(path)?.as_ref() == Some(text),
+                "nothing was changed: its client has just written {}, so run this again",
+                path.display()
+            );
+        }
+        match self.registry {
+            Some(registry) => registry.commit_with(self.changes),
+            None => self.changes.commit(|| Ok(())),
+        }
+    }
+}
+
+/// A path with `~` for the user's home.
+pub(crate) fn shown(path: &Path) -> String {
+    match env::home_dir().and_then(|home| path.strip_prefix(home).ok()) {
+        Some(below) => format!("~{}{}", std::path::MAIN_SEPARATOR, below.display()),
+        None => path.display().to_string(),
+    }
+}

@@ -1,0 +1,171 @@
+//! What will happen at a protected server, as its files and its pins say. It is not started.
+
+use super::{
+    named::NOT_PROTECTED,
+    registry::Applicable,
+    rules::{BaselineFile, CompiledRules},
+    server::{ProtectedServer, Scope},
+    targets::PresentTarget,
+    wraps::block_on,
+};
+use crate::{
+    catalog::{Guess, ToolDefinition, pinned_tools},
+    pins::PinStore,
+};
+use anyhow::{Context as _, anyhow, ensure};
+use proto::{
+    admin::servers::Tool,
+    policy::{
+        Policy, Posture, Risk,
+        ir::Guards,
+        outlook::{ExceptionState, ListedException, Outcome, ServerOutlook, ToolOutlook},
+        report::guard_sentences,
+    },
+};
+use std::collections::BTreeSet;
+
+impl ProtectedServer {
+    pub(crate) fn pins(&self) -> anyhow::Result<PinStore> {
+        let command = self.command.as_ref();
+        let command = command.context("it has not run under protection yet: start its client")?;
+        Ok(PinStore::by_fingerprint(&self.state(), command, &self.name))
+    }
+
+    /// The tools that its client has last listed.
+    pub(crate) fn tools(&self) -> anyhow::Result<Vec<Tool>> {
+        let (document, _) = block_on(self.pins()?.read(""))?.map_err(|why| anyhow!(why))?;
+        ensure!(
+            document.has_pins(),
+            "its client has not asked for its tools yet"
+        );
+        Ok(pinned_tools(&document))
+    }
+
+    /// What will happen at the target with this key, or else at the first.
+    pub(super) fn outlook(
+        &self,
+        targets: &[PresentTarget],
+        key: Option<&str>,
+        tools: &[Tool],
+    ) -> anyhow::Result<ServerOutlook> {
+        let is_chosen = |own: &&PresentTarget| key.is_none_or(|key| own.listed.key == key);
+        let Some(chosen) = targets.iter().find(is_chosen) else {
+            ensure!(
+                key.is_none(),
+                "this entry is no longer there: open the server again"
+            );
+            ensure!(
+                self.scope == Scope::Unknown,
+                "`{}` {NOT_PROTECTED}",
+                self.name
+            );
+            return self.outlook_under(self.restrictions()?, tools);
+        };
+        Ok(ServerOutlook {
+            target: Some(chosen.listed.clone()),
+            targets: targets.iter().map(|own| own.listed.clone()).collect(),
+            ..self.outlook_under(chosen.rules.clone(), tools)?
+        })
+    }
+
+    pub(super) fn outlook_under(
+        &self,
+        mut rules: Applicable,
+        tools: &[Tool],
+    ) -> anyhow::Result<ServerOutlook> {
+        let texts = rules.texts()?;
+        let compiled = rules.compiled(&texts)?;
+        let of_tool = |tool: &Tool| {
+            of_tool(
+                &compiled.policy,
+                &tool.clone().into(),
+                &Guess::of_shown(tool),
+            )
+        };
+        Ok(ServerOutlook {
+            posture: compiled.baseline.posture,
+            masks: !compiled.baseline.guards.masks.is_empty(),
+            masks_in_force: masks_in_force(&compiled),
+            files: rules.policy_paths(),
+            target: None,
+            targets: Vec::new(),
+            tools: tools.iter().map(of_tool).collect(),
+            exceptions: self.exceptions()?,
+        })
+    }
+
+    /// Its exceptions for all clones, also those that have lapsed.
+    pub(crate) fn exceptions(&self) -> anyhow::Result<Vec<ListedException>> {
+        let stored = self.stored_exceptions()?;
+        if stored.is_empty() {
+            return Ok(Vec::new());
+        }
+        let baseline = BaselineFile::new()?;
+        let is_read_only = baseline.parse(&baseline.text()?)?.posture == Posture::ReadOnly;
+        let mut targets = self.targets()?;
+        // A copy of an entry that has never started would match the exceptions of all values.
+        let setups = targets.iter().filter_map(|own| own.rules.setup.as_ref());
+        let started = BTreeSet::from_iter(setups.map(|own| Some(own.target.entry.clone())));
+        targets.retain(|own| own.rules.setup.is_some() || !started.contains(&own.rules.entry_hash));
+        let listed = stored.iter().map(|own| {
+            let mut listed = own.listed(ExceptionState::Lapsed);
+            let holding = targets
+                .iter()
+                .filter(|target| own.holds_for(self, &target.rules));
+            // It may have lapsed where it was given, and still hold in a worktree.
+            let closest = holding.map(|target| &target.listed).min_by_key(|target| {
+                (
+                    target.project != listed.project,
+                    Some(&target.client) != listed.client.as_ref(),
+                )
+            });
+            if let Some(target) = closest {
+                listed.client = Some(target.client.clone());
+                if self.scope != Scope::User {
+                    listed.project.clone_from(&target.project);
+                }
+                listed.state = if is_read_only && listed.what.tool().is_some() {
+                    ExceptionState::Suspended
+                } else {
+                    ExceptionState::InForce
+                };
+            }
+            listed
+        });
+        Ok(listed.collect())
+    }
+}
+
+fn masks_in_force(rules: &CompiledRules) -> Vec<String> {
+    let clauses = |guards: &Guards| {
+        let only_masks = Guards {
+            masks: guards.masks.clone(),
+            ..Guards::default()
+        };
+        guard_sentences("", &only_masks)
+            .into_iter()
+            .map(|(_, clause)| clause)
+    };
+    let mut all = BTreeSet::new();
+    for source in &rules.sources {
+        let policy = rules.baseline.over(&source.policy, crate::wrap::NAME);
+        if policy.shadows_guards() || policy.shadow != rules.policy.is_shadow() {
+            continue;
+        }
+        all.extend(clauses(&policy.guards));
+        for entry in policy.parts().flat_map(|part| &part.tools) {
+            all.extend(clauses(&entry.guards).map(|own| format!("{own} of `{}`", entry.name)));
+        }
+    }
+    all.into_iter().collect()
+}
+
+pub(super) fn of_tool(policy: &Policy, tool: &ToolDefinition, guess: &Guess) -> ToolOutlook {
+    let risk = guess.settled.worst().risk;
+    // The exception for a tool that calls others covers none of those.
+    let calls_others = guess.dispatch.is_some();
+    let runs_any_code = risk >= Risk::High && !calls_others && tool.runs_any_code();
+    let mut outlook = policy.outlook(&tool.name, &guess.risk(), runs_any_code);
+    outlook.varies |= calls_others && outlook.outcome != Outcome::Denied;
+    outlook
+}

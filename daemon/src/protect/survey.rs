@@ -1,0 +1,272 @@
+//! Says of each server that a client finds whether it is protected, can be, or must stay as it is.
+
+use super::{
+    ServerRow, State, WrapChecks,
+    discovery::{self, ClientFiles},
+    entry,
+    program::Program,
+    registry::Registry,
+    remote, shown, undo,
+};
+use crate::client_files::{
+    app,
+    changes::ensure_replaceable,
+    clients::App,
+    command_line::CommandLine,
+    document::{Document, Entry},
+    layers::Layers,
+    obstacles::{self, Mediator},
+    quoted,
+    startup::{DeclaredServer, EntryKey, OffReason, Provider, Startup},
+};
+use anyhow::{Context as _, bail, ensure};
+use clap::ValueEnum as _;
+use serde::Serialize;
+use serde_json::Value;
+use std::{
+    collections::{HashMap, HashSet},
+    path::Path,
+};
+
+pub(crate) const UNSEEN: &str = "Tollgate cannot see a client's own tools, an account's connectors and settings, \
+     or servers from a command line, a subagent or an editor's extension.";
+
+/// The servers that the clients start on this machine.
+#[derive(Debug, Default, Serialize)]
+pub(crate) struct Coverage {
+    pub protected: Vec<ServerRow>,
+    pub unprotected: Vec<ServerRow>,
+    pub warnings: Vec<String>,
+}
+
+/// Reads the user's files, and those of the present project and of all that have been protected.
+pub(crate) fn coverage(checks: WrapChecks) -> anyhow::Result<Coverage> {
+    let registry = Registry::load()?;
+    let files = discovery::everywhere(&registry.servers)?;
+    let mut survey = Survey::new(&files, &registry, &[], checks)?;
+    let mut rows = Vec::new();
+    for file in &files.documents {
+        rows.extend(survey.decide(file).into_iter().map(|decision| decision.row));
+    }
+    rows.extend(survey.others(&files));
+    let mut coverage = Coverage {
+        warnings: survey.warnings,
+        ..Coverage::default()
+    };
+    for mut row in rows.into_iter().filter(|row| row.not_started.is_none()) {
+        if row.state == State::New {
+            row.leave(remedy_by_name(&row.file));
+        }
+        if row.state == State::Protected {
+            coverage.protected.push(row);
+        } else {
+            coverage.unprotected.push(row);
+        }
+    }
+    Ok(coverage)
+}
+
+pub(super) struct Survey<'a> {
+    startup: Startup,
+    off: HashMap<EntryKey, OffReason>,
+    included: &'a [String],
+    checks: WrapChecks,
+    pub program: Program,
+    pub warnings: Vec<String>,
+}
+
+pub(super) struct Decision<'f> {
+    pub entry: &'f Entry,
+    pub row: ServerRow,
+    /// What takes the entry's place.
+    pub new: Option<Value>,
+}
+
+impl<'a> Survey<'a> {
+    pub(super) fn new(
+        files: &ClientFiles,
+        registry: &Registry,
+        included: &'a [String],
+        checks: WrapChecks,
+    ) -> anyhow::Result<Self> {
+        let known = discovery::projects_of(&registry.servers);
+        let startup = Startup::read(
+            App::value_variants(),
+            &files.documents,
+            &files.folders,
+            &known,
+        );
+        let servers = startup.servers().into_iter();
+        let off = servers
+            .filter_map(|(key, (_, off))| Some((key.clone(), off?)))
+            .collect();
+        Ok(Self {
+            startup,
+            off,
+            included,
+            checks,
+            program: Program::find()?,
+            warnings: Vec::new(),
+        })
+    }
+
+    pub(super) fn decide<'f>(&mut self, file: &'f Document) -> Vec<Decision<'f>> {
+        let layers = Layers::around(file);
+        let decide = |entry: &'f Entry| {
+            let key = EntryKey::of(file, entry);
+            let mut row = ServerRow::of_entry(file, entry, State::Protected);
+            row.not_started = self.off.get(&key).map(OffReason::to_string);
+            let new = if entry::identity_in(&entry.value).is_some() {
+                self.review(file, entry, &key)
+            } else {
+                self.replacement(file, entry, &key, &layers).map(Some)
+            };
+            match &new {
+                Ok(None) => {}
+                Ok(Some(_)) => row.state = State::New,
+                Err(why) => row.leave(format!("{why:#}")),
+            }
+            Decision {
+                entry,
+                row,
+                new: new.ok().flatten(),
+            }
+        };
+        file.entries.iter().map(decide).collect()
+    }
+
+    /// Warns if a protected entry would be left alone today, and mends its path of Tollgate.
+    fn review(
+        &mut self,
+        file: &Document,
+        entry: &Entry,
+        key: &EntryKey,
+    ) -> anyhow::Result<Option<Value>> {
+        let checked = obstacles::check(entry, Mediator::Wrap).and_then(|()| {
+            let first = undo::first_form(file, entry)
+                .filter(|_| self.off.get(key) != Some(&OffReason::Denied));
+            first.map_or(Ok(()), |first| {
+                self.startup.compare(key, &first, &entry.value)
+            })
+        });
+        if let Err(why) = checked {
+            self.warnings.push(format!(
+                "warning: {} in {} should not have been rewritten, which --undo takes back: {why:#}",
+                entry.title(),
+                shown(&file.path)
+            ));
+        }
+        let program = app::command(&entry.value).0.as_str().map(Path::new);
+        if program.is_none_or(|path| path.is_relative() || path.exists()) {
+            return Ok(None);
+        }
+        ensure_replaceable(&file.path)?;
+        entry::with_program(&entry.value, self.program.for_entry(file, entry)).map(Some)
+    }
+
+    /// An error says why the entry stays, and what to do.
+    fn replacement(
+        &mut self,
+        file: &Document,
+        entry: &Entry,
+        key: &EntryKey,
+        layers: &Layers,
+    ) -> anyhow::Result<Value> {
+        let value = &entry.value;
+        let is_included = self.included.contains(&entry.name);
+        ensure!(
+            !app::is_wrapped(value),
+            "it has a `tollgate wrap` of its own, whose policy applies in the place of your baseline"
+        );
+        if app::connects_elsewhere(value) {
+            ensure!(
+                is_included,
+                "`tollgate connect` applies no rules: unless its URL is a gateway's, run `tollgate protect --include {}`",
+                quoted(entry.name.as_ref())
+            );
+        } else if entry.is_imported() {
+            bail!("it leads to a gateway, whose rules apply in the place of your baseline");
+        }
+        if let Some(why) = layers.conflict(entry, !value["command"].is_null()) {
+            bail!(why);
+        }
+        obstacles::check(entry, Mediator::Wrap)?;
+        if let Some(reason @ OffReason::NotAllowed) = self.off.get(key) {
+            bail!("{reason}: have it added there first");
+        }
+        let program = self.program.for_entry(file, entry);
+        let new = entry::protected(
+            file.origin.app,
+            value,
+            &entry::identity(file, entry),
+            program,
+        )?;
+        if let Some(why) = remote::doubt(value, &entry.name, self.checks).filter(|_| !is_included) {
+            // A sign-in would not help against the client's own reasons.
+            self.startup.compare(key, value, &new)?;
+            bail!(why);
+        }
+        (self.checks.check_words)(&CommandLine::words(&new)?[1..])
+            .context("`tollgate wrap` would reject it, so correct it")?;
+        ensure_replaceable(&file.path)?;
+        self.startup.rewrite(key, value, &new)?;
+        Ok(new)
+    }
+
+    /// The servers that clients find outside these files, and all files that cannot be read.
+    pub(super) fn others(&self, files: &ClientFiles) -> Vec<ServerRow> {
+        let mut servers = self.startup.servers();
+        for file in &files.documents {
+            for entry in &file.entries {
+                servers.remove(&EntryKey::of(file, entry));
+            }
+        }
+        let mut rows = Vec::from_iter(servers.into_values().map(|(server, off)| {
+            let mut row = ServerRow::new(
+                server.app,
+                &server.key.file,
+                Some(server.name.clone()),
+                State::Protected,
+            );
+            row.not_started = off.as_ref().map(OffReason::to_string);
+            if entry::identity_in(&server.value).is_none() {
+                row.leave(why_outside(server));
+            }
+            row
+        }));
+        let mut seen = HashSet::new();
+        let unreadable = files.unreadable.iter().chain(&self.startup.unreadable);
+        rows.extend(
+            unreadable
+                .filter(|file| seen.insert(file.path.clone()))
+                .map(|file| {
+                    let mut row = ServerRow::new(file.app, &file.path, None, State::NotProtected);
+                    row.leave(format!("it cannot be read, so correct it: {:#}", file.why));
+                    row
+                }),
+        );
+        rows
+    }
+}
+
+fn why_outside(server: &DeclaredServer) -> String {
+    let file = shown(&server.key.file);
+    match &server.provider {
+        Provider::User => remedy_by_name(&server.key.file),
+        Provider::Administrator => {
+            format!("an administrator provides it in {file}: ask them to put a gateway before it")
+        }
+        Provider::Plugin { name, .. } => format!(
+            "it comes with the plugin or extension {name}, whose updates replace {file}: disable that, and add the server to your own file"
+        ),
+    }
+}
+
+fn remedy_by_name(file: &Path) -> String {
+    // Only the shells of Unix expand `~`, and only outside quotes.
+    let word = match shown(file).strip_prefix("~/") {
+        Some(below) => format!("~/{}", quoted(below.as_ref())),
+        None => quoted(file),
+    };
+    format!("it does not start through Tollgate yet: run `tollgate protect {word}`")
+}
