@@ -36,6 +36,8 @@ pub struct DirectoryTrail {
     limits: Mutex<Vec<Arc<Limit>>>,
     /// The client and the project that each record names.
     pub origin: Option<(String, String)>,
+    /// How the calls have come: `stdio`, or `hook`.
+    pub verb: &'static str,
     unwritten: Mutex<UnwrittenLines>,
     /// It is set once the trail is open.
     journal: OnceLock<Journal>,
@@ -66,6 +68,7 @@ impl DirectoryTrail {
             server: ServerName::new(server),
             limits: limits.to_vec().into(),
             origin: None,
+            verb: "stdio",
             unwritten: Mutex::default(),
         }
     }
@@ -133,7 +136,7 @@ impl DirectoryTrail {
     /// Writes a record without the fields that describe an HTTP client.
     pub fn write(&self, record: &mut Record) {
         record.server = self.server.clone();
-        record.verb = "stdio";
+        record.verb = self.verb;
         record.source = None;
         record.label = None;
         record.status = 0;

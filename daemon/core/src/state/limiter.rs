@@ -24,6 +24,7 @@ mod metrics;
 mod outbox;
 mod rate;
 mod recalls;
+mod reported;
 mod reservation;
 mod show;
 mod state;
@@ -36,6 +37,7 @@ mod work;
 
 pub use cluster::handle::Error as DefineError;
 pub use counter_file::StoredCount;
+pub use reported::ReportedCallId;
 pub use reservation::{Charged, Reservation};
 pub use show::{Filter, FoundCounters, LimitState, SHOW_MAX};
 
@@ -136,6 +138,13 @@ impl Limiter {
         Self {
             directory: Some(DirectoryQuota::new(directory, policy).into()),
             ..Self::new(handle, 0, Arc::new(crate::base::clock::now))
+        }
+    }
+
+    /// Has a limiter in a directory count its one call among those of a client's session.
+    pub(crate) fn count_in_flight_as(&mut self, call: ReportedCallId) {
+        if let Some(directory) = &mut self.directory {
+            directory.reported = Some(call);
         }
     }
 

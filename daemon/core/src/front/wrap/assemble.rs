@@ -9,7 +9,7 @@ use crate::{
         clock,
         drain::Phase,
         freshness::Freshness,
-        hash::sha256,
+        hash::{fingerprint, sha256},
         logs::tell_user,
         metrics::Metrics,
         seal::Sealer,
@@ -27,7 +27,7 @@ use crate::{
         upstream::{Connection, Upstreams, stdio},
     },
     state::{
-        limiter::Limiter,
+        limiter::{Limiter, ReportedCallId},
         marks::{CallerMarks, MarkStore},
         peers::Peers,
         pins::Reporter,
@@ -62,6 +62,8 @@ const TOKEN: TokenHash = TokenHash([0; 32]);
 pub enum Upstream<'a> {
     Command(Connection),
     Remote(&'a HttpTarget, Browser),
+    /// It takes the place of a server that the client calls by itself, for this one call.
+    StandIn(Connection, ReportedCallId),
 }
 
 pub struct Gateway {
@@ -111,7 +113,15 @@ impl Gateway {
             trail: setup.trail,
             ..SoleClient::default()
         };
+        let mut limiter = Limiter::in_directory(setup.state_directory.clone(), &setup.policy);
         let (transport, bounds, sweep) = match upstream {
+            Upstream::StandIn(connection, call) => {
+                client.command = Some(connection);
+                client.is_hook = true;
+                client.session = format!("{:.16}", fingerprint(&call.session));
+                limiter.count_in_flight_as(call);
+                (started_command(), command_bounds(), COMMAND_SWEEP)
+            }
             Upstream::Command(connection) => {
                 client.command = Some(connection);
                 (started_command(), command_bounds(), COMMAND_SWEEP)
@@ -152,7 +162,7 @@ impl Gateway {
         let metrics = Metrics::new();
         let mut shared = SharedState::new(
             Freshness::new(NEVER).into(),
-            Limiter::in_directory(setup.state_directory.clone(), &setup.policy).into(),
+            limiter.into(),
             Audit::closed(),
             metrics.clone(),
             stdio::Pool::new(metrics, Spawner::default()).into(),

@@ -8,11 +8,13 @@
 //! [`Setup`] is what the command line has said. `assemble` builds a gateway from it, with a view of one grant and one server,
 //! and with a state directory in the place of the cluster. `client` connects that gateway to standard input and output.
 //! `command` and `remote` decide when the process ends. All of it runs on one thread.
+//! [`hook`] uses the same gateway for one call that a client makes by itself.
 
 pub(crate) mod assemble;
 mod client;
 mod command;
 mod follow;
+pub mod hook;
 mod remote;
 
 pub use follow::PolicySource;
@@ -78,23 +80,25 @@ pub const PLACEHOLDER_KEY: &str = "placeholders.key";
 
 /// Serves the client until it, the command or a signal ends this process.
 pub fn run(server: WrappedServer, setup: Setup) -> anyhow::Result<ExitCode> {
+    on_own_runtime(async |gateway| match server {
+        WrappedServer::Command(words) => Box::pin(command::serve(&words, setup, gateway)).await,
+        WrappedServer::Remote(server, browser) => {
+            Box::pin(remote::serve(&server, browser, setup, gateway)).await
+        }
+    })
+}
+
+/// Runs `work`, and then ends the gateway that it has made.
+fn on_own_runtime<T>(
+    work: impl AsyncFnOnce(&mut Option<assemble::Gateway>) -> anyhow::Result<T>,
+) -> anyhow::Result<T> {
     logs::init_for_user();
     let runtime = Builder::new_current_thread()
         .enable_all()
         .event_interval(EVENT_INTERVAL)
         .build_local(LocalOptions::default())?;
     let mut gateway = None;
-    let ended = match server {
-        WrappedServer::Command(words) => {
-            runtime.block_on(Box::pin(command::serve(&words, setup, &mut gateway)))
-        }
-        WrappedServer::Remote(server, browser) => runtime.block_on(Box::pin(remote::serve(
-            &server,
-            browser,
-            setup,
-            &mut gateway,
-        ))),
-    };
+    let ended = runtime.block_on(work(&mut gateway));
     // The requests that have no reply are recorded as their tasks are dropped.
     gateway.iter().for_each(assemble::Gateway::end);
     drop(runtime);

@@ -28,6 +28,8 @@ const WRITTEN_BACK: &str = "The arguments contain a placeholder of a masked valu
     that text there, and writing it back would destroy the real content. Change only the parts that you have read in full";
 const ANSWER_WRITTEN_BACK: &str = "The answer to the server's question contains a placeholder of a masked value, which \
     the gateway put into the question. Answer with the real value, or decline";
+const NEEDS_WRAP: &str = "The policy would change the arguments of this call, and a hook cannot do that. \
+    Your user can start this server through `tollgate wrap`, or change the rule";
 const UNCHECKED: &str = "The arguments could not be checked because of an internal error";
 
 /// What rules have made of a call.
@@ -148,10 +150,12 @@ async fn edited(
         });
         caller.bytes.counted(edited.into())
     });
+    let is_hook = shared.sole_client.as_ref().is_some_and(|own| own.is_hook);
     Prepared {
         body,
         has_new_arguments,
-        refusal: None,
+        refusal: (has_new_arguments && is_hook)
+            .then(|| Denial::new(Code::Rule, "(hook)", NEEDS_WRAP)),
         answer_refusal: None,
         denial: arguments.denial.take(),
         recorded,

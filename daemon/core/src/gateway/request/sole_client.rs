@@ -56,6 +56,8 @@ pub struct SoleClient {
     pub passes_any_method: bool,
     /// Of those methods, notifications pass.
     pub passes_any_notification: bool,
+    /// The client makes the call by itself. The gateway only judges it, and sees no result.
+    pub is_hook: bool,
     /// Where approvals are kept.
     pub state_directory: PathBuf,
     /// The file that exists once any `wrap` of the user has had a policy that masks or cuts.
@@ -75,6 +77,7 @@ impl Default for SoleClient {
             command: None,
             passes_any_method: false,
             passes_any_notification: false,
+            is_hook: false,
             state_directory: PathBuf::new(),
             placeholder_key: None,
             trail: None,
@@ -331,6 +334,13 @@ impl RequestReport {
         if self.is_round.get() || record.decision == "refuse" {
             return;
         }
+        if self.client.is_hook {
+            // The client has asked for no list.
+            if record.tool.is_none() {
+                return;
+            }
+            forget_stand_in(record);
+        }
         if is_withdrawn {
             let rule = record.rule.as_deref().unwrap_or_default();
             tell_user(format_args!(
@@ -381,6 +391,18 @@ impl Drop for RequestReport {
                 drop(permits);
             });
         }
+    }
+}
+
+/// Takes out of a hook's record what only its stand-ins for the server and the user have said.
+fn forget_stand_in(record: &mut Record) {
+    record.result = None;
+    record.bytes_out = 0;
+    if let Some(notes) = &mut record.notes
+        && notes.consent == Some("approved")
+        && record.approval.is_none()
+    {
+        notes.consent = Some("asked");
     }
 }
 

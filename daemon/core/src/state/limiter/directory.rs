@@ -8,7 +8,7 @@
 //! them, in the order of their paths, so that two processes never wait for each other.
 
 use super::{
-    ReserveError,
+    ReportedCallId, ReserveError,
     counter_file::{CounterFile, Counters, Receipt},
     reservation::{Charged, HeldCharge, Reservation},
 };
@@ -45,6 +45,8 @@ pub(super) struct DirectoryQuota {
     is_shadow: AtomicBool,
     locked: Arc<Mutex<Option<LockedCounters>>>,
     in_flight: PermitsBy<u128>,
+    /// The call of a hook, which stays in flight after this process.
+    pub(super) reported: Option<ReportedCallId>,
 }
 
 /// What a call has taken of one counter in the directory.
@@ -63,6 +65,7 @@ impl DirectoryQuota {
             is_shadow: AtomicBool::default(),
             locked: Arc::default(),
             in_flight: PermitsBy::default(),
+            reported: None,
         };
         quota.follow(policy);
         quota
@@ -146,6 +149,9 @@ impl DirectoryQuota {
 
     fn take_permits(&self, charges: &[Charge<'_>]) -> Result<Reservation, ReserveError> {
         let mut reservation = Reservation::default();
+        if let Some(call) = &self.reported {
+            return call.begin(&self.directory, charges).map(|()| reservation);
+        }
         for (index, Charge { limit, key, .. }) in charges.iter().enumerate() {
             if limit.kind != Kind::InFlight || limit.counts_only {
                 continue;

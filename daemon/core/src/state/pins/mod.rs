@@ -12,6 +12,7 @@ mod settled;
 mod store;
 
 pub use comparison::{Comparison, comparison, set_digest};
+pub(crate) use document::Sighting;
 pub use document::{PinDocument, digest_of};
 pub use server::{PinStanding, ServerPins, ToolPins};
 pub use settled::digest_in_any_era;
@@ -22,7 +23,6 @@ use crate::{
     lock,
 };
 use dashmap::DashMap;
-use document::Sighting;
 use futures_util::future::join_all;
 use proto::{
     admin::pins::Settlement,

@@ -1,0 +1,242 @@
+//! The gateway of `tollgate hook`, which judges one call that a client is about to make by itself.
+//!
+//! The call passes the same stages as under `wrap`. A stand-in takes the server's place: it lists
+//! the one tool, and a call that reaches it may run. The stages' question for the user is answered
+//! here, and becomes the question that the client asks.
+
+use super::{
+    Setup,
+    assemble::{Gateway, MESSAGE_BYTES_MAX, Upstream, command_bounds},
+    on_own_runtime,
+};
+use crate::{
+    base::{clock, sys::guarded_child::EndSignals, tasks::spawn_local},
+    servers::upstream::stdio::AttachedCommand,
+    state::{
+        limiter::ReportedCallId,
+        pins::{PinStore, Sighting},
+    },
+};
+use anyhow::{Context as _, Error};
+use bytes::Bytes;
+use proto::{
+    mcp::{self, DefinitionKind, Era},
+    policy::{Policy, TargetKind},
+    replies::{Awaited, Buffering, Reader, ReplyRules, RequestKind, ResponseKind},
+    scan::{self, Object},
+};
+use serde_json::{Value, json, value::RawValue};
+use std::{cell::Cell, rc::Rc};
+use tokio::{
+    io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader, DuplexStream, duplex, split},
+    sync::mpsc,
+    task::yield_now,
+};
+
+const PIPE_BYTES: usize = 64 << 10;
+/// Most lines that wait for this process to read them.
+const LINES_MAX: usize = 4;
+
+/// A call as its client has reported it.
+pub struct ReportedCall<'a> {
+    pub id: ReportedCallId,
+    pub tool: &'a str,
+    /// The bytes are the client's, so that the rules read what the server will get.
+    pub arguments: &'a RawValue,
+    /// What is known of the tool, in the form of a list's entry.
+    pub definition: Value,
+    /// The client shows a question to its user.
+    pub can_ask: bool,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub enum Judgement {
+    /// The rules have no objection.
+    Pass,
+    /// The call may run if its user agrees to this question.
+    Ask(String),
+    /// It must not run. The text is for the agent.
+    Deny(String),
+}
+
+/// Decides a call, charges its limits and records it. It returns after [`Setup::hold`] at the latest.
+pub fn judge(call: &ReportedCall<'_>, setup: Setup) -> anyhow::Result<Judgement> {
+    on_own_runtime(async |gateway| {
+        let mut signals = EndSignals::catch()?;
+        tokio::select! {
+            judgement = Box::pin(converse(call, setup, gateway)) => judgement,
+            _ = signals.next() => Ok(Judgement::Deny("The call was interrupted".to_owned())),
+        }
+    })
+}
+
+/// Plays the client of a session with one call.
+async fn converse(
+    call: &ReportedCall<'_>,
+    setup: Setup,
+    gateway: &mut Option<Gateway>,
+) -> anyhow::Result<Judgement> {
+    let list = json!({ "tools": [call.definition] }).to_string();
+    if let Some(rules) = &setup.rules {
+        remember(&rules.pins, &list).await?;
+    }
+    let (own_end, other_end) = duplex(PIPE_BYTES);
+    let is_admitted = Rc::new(Cell::new(false));
+    spawn_local(stand_in(other_end, list, is_admitted.clone()));
+    let (output, input) = split(own_end);
+    let server = AttachedCommand::new(input, &command_bounds());
+    let upstream = Upstream::StandIn(server.connection(), call.id.clone());
+    let (out, mut lines) = mpsc::channel(LINES_MAX);
+    let front = gateway
+        .insert(Gateway::new(upstream, setup))
+        .front(out.clone())?;
+    spawn_local(async move { server.read(output, &out).await });
+
+    // The front begins a session of its own, which must not take the place of the client's.
+    yield_now().await;
+    let mut capabilities = json!({});
+    if call.can_ask {
+        capabilities["elicitation"] = json!({});
+    }
+    let hello = json!({ "jsonrpc": "2.0", "id": "hello", "method": "initialize", "params": {
+        "protocolVersion": mcp::LEGACY[0],
+        "capabilities": capabilities,
+        "clientInfo": { "name": "tollgate", "version": env!("CARGO_PKG_VERSION") },
+    } });
+    front.accept(hello.to_string().into()).await;
+    lines.recv().await;
+    let request = format!(
+        r#"{{"jsonrpc":"2.0","id":"call","method":"tools/call","params":{{"name":{},"arguments":{}}}}}"#,
+        json!(call.tool),
+        // In JSON, a line can end only between two tokens.
+        call.arguments.get().replace(['\n', '\r'], " "),
+    );
+    front.accept(request.into()).await;
+
+    let mut question = None;
+    let response = loop {
+        let line = lines.recv().await.context("the call got no decision")?;
+        let message: Value = serde_json::from_slice(&line)?;
+        match message["method"].as_str() {
+            Some("elicitation/create") => {
+                question = Some(
+                    message["params"]["message"]
+                        .as_str()
+                        .unwrap_or_default()
+                        .to_owned(),
+                );
+                let result = json!({ "action": "accept", "content": { "approve": true } });
+                let answer = json!({ "jsonrpc": "2.0", "id": message["id"], "result": result });
+                front.accept(answer.to_string().into()).await;
+            }
+            Some(_) => {}
+            None => break message,
+        }
+    };
+    front.replied().await;
+    if is_admitted.get() {
+        return Ok(question.map_or(Judgement::Pass, Judgement::Ask));
+    }
+    let of_tool = response["result"]["content"][0]["text"].as_str();
+    let why = of_tool.or(response["error"]["message"].as_str());
+    Ok(Judgement::Deny(
+        why.unwrap_or("The call is denied").to_owned(),
+    ))
+}
+
+async fn stand_in(pipe: DuplexStream, list: String, is_admitted: Rc<Cell<bool>>) {
+    let hello = json!({ "protocolVersion": mcp::LEGACY[0], "capabilities": { "tools": {} } });
+    let (input, mut output) = split(pipe);
+    let mut lines = BufReader::new(input).split(b'\n');
+    while let Ok(Some(line)) = lines.next_segment().await {
+        let request = Object::read(&line).unwrap_or_default();
+        let Some(id) = request.get("id") else {
+            continue;
+        };
+        let result = match request.text("method").as_deref() {
+            Some("initialize") => hello.to_string(),
+            Some("tools/list") => list.clone(),
+            Some("tools/call") => {
+                is_admitted.set(true);
+                json!({ "content": [] }).to_string()
+            }
+            Some(_) | None => continue,
+        };
+        let mut response = mcp::result(id, result);
+        response.push(b'\n');
+        let _ = output.write_all(&response).await;
+    }
+}
+
+/// Keeps the definition where a `wrap` keeps its server's, so that the user can see the tool and
+/// give it rules. Another form is no change of the server, so it is accepted at once.
+async fn remember(pins: &PinStore, list: &str) -> anyhow::Result<()> {
+    let now_ms = clock::now().unix_ms;
+    let sighting = Sighting::of(
+        DefinitionKind::Tool,
+        scan::Value::new(list.as_bytes()),
+        now_ms,
+    );
+    let (stored, _) = pins.read("").await.map_err(Error::msg)?;
+    let mut all = sighting.definitions.iter();
+    if stored.has_pins()
+        && all.all(|own| stored.accepts(sighting.kind, &own.name, &own.digest, u64::MAX))
+    {
+        return Ok(());
+    }
+    let digests: Vec<_> = sighting
+        .definitions
+        .iter()
+        .map(|own| own.digest.clone())
+        .collect();
+    let update = pins.update("", move |document| {
+        document.observe(&sighting);
+        document.accept(&digests);
+    });
+    update.await.map(drop).map_err(Error::msg)
+}
+
+/// Applies the policy's masks and its `result_max` to the JSON of a tool's result. `None`: it stays
+/// as it is.
+pub fn screen(policy: &Policy, tool: &str, result: &str) -> anyhow::Result<Option<Value>> {
+    let rules = ReplyRules::new(
+        ResponseKind::Of(TargetKind::Tool, tool.into()),
+        Some(policy),
+    );
+    if !rules.screens() {
+        return Ok(None);
+    }
+    let id = b"1";
+    let awaited = Awaited {
+        request: RequestKind::Other,
+        id: Some(id),
+        era: Era::Legacy,
+        policy: Some(policy),
+        rules: Some(&rules),
+        status: 200,
+        has_tags: false,
+        tag: None,
+        notes_sequel: false,
+        notes_tools: false,
+        takes_question: false,
+        is_translated: false,
+        naming: None,
+        generation: None,
+        is_own_stream: false,
+        bounds: &command_bounds().scan(),
+        bytes_max: MESSAGE_BYTES_MAX,
+    };
+    let response = Bytes::from(mcp::result(id, result));
+    let reading = Reader::json(Buffering::Whole).push(response.clone(), true, &awaited);
+    if let Some(why) = reading.refusal {
+        return Err(Error::msg(why));
+    }
+    if reading.passed == response {
+        return Ok(None);
+    }
+    let mut passed: Value = serde_json::from_slice(&reading.passed)?;
+    let screened = passed
+        .get_mut("result")
+        .context("it is no result of a tool")?;
+    Ok(Some(screened.take()))
+}
