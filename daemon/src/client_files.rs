@@ -11,6 +11,7 @@ pub(crate) mod edit;
 mod environment;
 pub(crate) mod git;
 pub(crate) mod headers;
+pub(crate) mod hooks;
 pub(crate) mod layers;
 pub(crate) mod names;
 pub(crate) mod obstacles;

@@ -8,6 +8,9 @@
 //! apply, and `rules` reads them. `targets` foresees that for each entry, `named` chooses among
 //! them for a command, and `admin` shows them to the dashboard.
 //!
+//! `hook` judges the calls of all other servers by the same rules, unless `running` knows a wrap for
+//! them. `plan_hooks` installs it, and `guards` says what is guarded then.
+//!
 //! The arguments, the questions and the texts of the commands are in `cli/protect`.
 
 mod admin;
@@ -18,18 +21,23 @@ mod entry;
 mod exceptions;
 mod first_format;
 mod guarded;
+mod guards;
+pub(crate) mod hook;
 mod located;
 mod named;
 mod outlook;
 pub(crate) mod overview;
 mod plan;
+mod plan_hooks;
 mod plan_rules;
 mod policy_folder;
 mod program;
 mod registry;
+mod release;
 mod remote;
 mod repository;
 mod rules;
+mod running;
 mod server;
 mod server_file;
 mod survey;
@@ -38,9 +46,12 @@ mod undo;
 pub(crate) mod wraps;
 
 pub(crate) use admin::WrapAdmin;
+pub(crate) use guards::Guarded;
+pub(crate) use plan_hooks::clients_without_hook;
+pub(crate) use repository::real_path;
+pub(crate) use running::outdated_clients;
 pub(crate) use server::{ProtectedArgs, ProtectedServer};
-pub(crate) use survey::UNSEEN;
-use survey::{Coverage, coverage};
+pub(crate) use survey::{Coverage, coverage};
 pub(crate) use targets::described;
 
 use crate::client_files::{
@@ -53,7 +64,7 @@ use anyhow::ensure;
 use proto::policy::Posture;
 use serde::Serialize;
 use std::{
-    env,
+    env, fs,
     path::{Path, PathBuf},
 };
 
@@ -64,6 +75,10 @@ pub(crate) struct Request {
     pub posture: Option<Posture>,
     /// The servers that are to be rewritten although that is in doubt.
     pub include: Vec<String>,
+    /// The clients that lack the hook get it.
+    pub installs_hooks: bool,
+    /// A file that git tracks stays as it is where the hook guards its servers.
+    pub spares_tracked: bool,
     /// An undo covers all known projects.
     pub all: bool,
     pub checks: WrapChecks,
@@ -81,6 +96,8 @@ pub(crate) struct WrapChecks {
 /// What becomes of an entry, or of a file that cannot be read.
 #[derive(Debug, PartialEq, Serialize)]
 pub(crate) struct ServerRow {
+    #[serde(skip)]
+    app: App,
     pub client: &'static str,
     pub file: PathBuf,
     pub name: Option<String>,
@@ -109,6 +126,8 @@ pub(crate) enum State {
     /// This run protects it.
     New,
     Protected,
+    /// It does not start through Tollgate, and its client's hook judges its calls.
+    Hooked,
     NotProtected,
     /// This run takes Tollgate out of it.
     Restored,
@@ -124,6 +143,7 @@ impl ServerRow {
 
     fn new(app: App, file: &Path, name: Option<String>, state: State) -> Self {
         Self {
+            app,
             client: app.client().name,
             file: file.to_owned(),
             name,
@@ -152,7 +172,13 @@ pub(crate) struct Plan {
     pub servers: Vec<ServerRow>,
     /// The clients' files that change, each with the text that it must still have.
     pub changed: Vec<(PathBuf, String)>,
+    /// The clients whose hooks are written or removed, each with its file.
+    pub hooks: Vec<(&'static str, PathBuf)>,
+    /// What is not guarded even after this plan.
+    pub unseen: &'static str,
     changes: Changes,
+    /// Files that had nothing but the hook.
+    removed: Vec<PathBuf>,
     registry: Option<registry::Registry>,
     pub remarks: Vec<String>,
     /// What the baseline will do, as a sentence.
@@ -174,15 +200,21 @@ impl Plan {
     pub(crate) fn commit(self) -> anyhow::Result<()> {
         for (path, text) in &self.changed {
             ensure!(
-                read(path)?.as_ref() == Some(text),
+                read(path)?.unwrap_or_default() == *text,
                 "nothing was changed: its client has just written {}, so run this again",
                 path.display()
             );
         }
         match self.registry {
-            Some(registry) => registry.commit_with(self.changes),
-            None => self.changes.commit(|| Ok(())),
+            Some(registry) => registry.commit_with(self.changes)?,
+            None => self.changes.commit(|| Ok(()))?,
         }
+        // These have no hook any more, so one that stays does no harm.
+        self.removed
+            .iter()
+            .for_each(|path| drop(fs::remove_file(path)));
+        release::note();
+        Ok(())
     }
 }
 

@@ -5,7 +5,11 @@ macro_rules! remark {
     ($($format:tt)*) => { eprintln!("{}", proto::printable::line(&format!($($format)*))) };
 }
 
-/// The same to standard output.
+/// The same to standard output. A reader that has left, as `head` does, must not end the command
+/// before its work is done.
 macro_rules! report {
-    ($($format:tt)*) => { println!("{}", proto::printable::line(&format!($($format)*))) };
+    ($($format:tt)*) => {{
+        let line = proto::printable::line(&format!($($format)*)).into_owned() + "\n";
+        let _ = std::io::Write::write_all(&mut std::io::stdout(), line.as_bytes());
+    }};
 }

@@ -73,6 +73,21 @@ pub struct Unprotected {
     pub servers: Vec<UnprotectedServer>,
     /// A sentence on what cannot be listed.
     pub unseen: &'static str,
+    pub clients: Vec<GuardedClient>,
+    /// A sentence for each client that still runs an older Tollgate.
+    pub outdated: Vec<String>,
+}
+
+/// A client in all projects, or in one that differs from the others.
+pub struct GuardedClient {
+    pub client: &'static str,
+    pub project: Option<String>,
+    /// All its MCP tools are guarded.
+    pub is_whole: bool,
+    /// A clause on what is guarded.
+    pub extent: String,
+    /// Why not all is, and what to do.
+    pub why: Option<String>,
 }
 
 pub struct UnprotectedServer {

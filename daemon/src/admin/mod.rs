@@ -78,7 +78,9 @@ pub use guard::Caller;
 pub use history::compare_alone;
 pub(crate) use limits::stored_counter;
 pub use listen::Listeners;
-pub use local::{ExceptionScope, LocalAdmin, LocalRules, Unprotected, UnprotectedServer};
+pub use local::{
+    ExceptionScope, GuardedClient, LocalAdmin, LocalRules, Unprotected, UnprotectedServer,
+};
 pub(crate) use openapi::DOCUMENT as OPENAPI_DOCUMENT;
 pub use openapi::openapi;
 pub use policies::tried;

@@ -9,7 +9,7 @@ const GROUPS: [(&str, &[&str]); 7] = [
     ("Run a gateway", &["demo", "import", "serve", "service", "call"]),
     ("Say who may do what", &["check", "server", "policy", "grant", "access", "apply", "reload"]),
     ("Watch and step in", &["limits", "marks", "sessions", "stop", "resume"]),
-    ("Use from an MCP client", &["wrap", "connect", "login", "logout"]),
+    ("Use from an MCP client", &["wrap", "hook", "connect", "login", "logout"]),
     ("Manage people and credentials", &["auth", "person", "whoami", "vault"]),
     ("More", &["cluster", "schema", "completions"]),
 ];

@@ -18,6 +18,7 @@ mod exposure;
 mod filter;
 pub mod grant;
 mod help;
+mod hook;
 pub mod import;
 pub mod limits;
 mod login;
@@ -78,6 +79,9 @@ pub enum Command {
     Serve(serve::ServeArgs),
     /// Put a policy in front of one server that your MCP client starts, without a daemon
     Wrap(Box<wrap::WrapArgs>),
+    /// Judge one MCP call that a client reports, whichever way its server was started
+    #[command(after_help = hook::EXAMPLES)]
+    Hook(hook::HookArgs),
     /// Connect standard input and output to an endpoint of a gateway
     Connect(connect::ConnectArgs),
     /// Sign in to a server that wants OAuth, for wrap, connect and tools
@@ -185,6 +189,7 @@ pub fn run_as(version: &'static str) -> anyhow::Result<ExitCode> {
         Command::Demo(args) => demo::run(args),
         Command::Serve(args) => return serve::run(args),
         Command::Wrap(args) => wrap::run(*args),
+        Command::Hook(args) => hook::run(&args),
         Command::Connect(args) => connect::run(args),
         Command::Login(args) => login::login(&args),
         Command::Logout(args) => login::logout(&args),

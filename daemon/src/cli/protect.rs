@@ -7,8 +7,11 @@ mod status;
 pub(super) use status::{outlook_text, protection_text};
 
 use super::{login, status::print_json, table::table, wrap};
-use crate::protect::{Plan, Request, ServerRow, State, UNSEEN, WrapChecks, shown};
-use anyhow::{bail, ensure};
+use crate::protect::{
+    Plan, Request, ServerRow, State, WrapChecks, clients_without_hook, coverage, outdated_clients,
+    real_path, shown,
+};
+use anyhow::{Context as _, ensure};
 use proto::policy::Posture;
 use serde_json::json;
 use std::{
@@ -30,6 +33,7 @@ pub(super) const WRAP_CHECKS: WrapChecks = WrapChecks {
 Examples:
   tollgate protect
   tollgate protect --dry-run
+  tollgate protect --yes --hooks
   tollgate protect --yes ~/.cursor/mcp.json
   tollgate protect --posture read-only
   tollgate protect --allow github/merge_pull_request
@@ -45,8 +49,11 @@ pub struct ProtectArgs {
     /// Also protect this server at a URL, although it may need a sign-in. May be repeated
     #[arg(long, value_name = "SERVER")]
     include: Vec<String>,
-    /// Take Tollgate out of these files again
-    #[arg(long, conflicts_with_all = ["posture", "include"])]
+    /// Also install the hook by which Claude Code and Codex report every MCP call, in jobs without a person too
+    #[arg(long)]
+    hooks: bool,
+    /// Take Tollgate out of these files again. Without a file, its hook goes too
+    #[arg(long, conflicts_with_all = ["posture", "include", "hooks"])]
     undo: bool,
     /// With --undo: in all projects on this machine, as before you uninstall Tollgate
     #[arg(long, requires = "undo", conflicts_with = "files")]
@@ -57,7 +64,7 @@ pub struct ProtectArgs {
     /// Only show what would be changed
     #[arg(long)]
     dry_run: bool,
-    /// Print one JSON object, with `servers`, `changed` and `remarks`
+    /// Print one JSON object, with `servers`, `clients`, `changed` and `remarks`
     #[arg(long)]
     json: bool,
     #[command(flatten)]
@@ -69,7 +76,12 @@ pub fn run(args: &ProtectArgs) -> anyhow::Result<ExitCode> {
     if args.exception.is_given() {
         return allow::run(&args.exception, &args.files);
     }
+    let is_guided = args.files.is_empty() && !args.yes;
+    let may_ask =
+        is_guided && !args.undo && !args.dry_run && !args.json && io::stdin().is_terminal();
     let request = Request {
+        installs_hooks: args.hooks || may_ask && wants_hooks()?,
+        spares_tracked: is_guided,
         files: args.files.clone(),
         posture: args.posture,
         include: args.include.clone(),
@@ -101,7 +113,7 @@ pub fn run(args: &ProtectArgs) -> anyhow::Result<ExitCode> {
             "nothing was changed: the files have changed meanwhile, so run this again"
         );
     }
-    let report = json!({
+    let mut report = json!({
         "servers": plan.servers,
         "changed": Vec::from_iter(plan.changed.iter().map(|(path, _)| path)),
         "remarks": plan.remarks,
@@ -109,15 +121,61 @@ pub fn run(args: &ProtectArgs) -> anyhow::Result<ExitCode> {
     });
     let closing = closing(&plan, args, has_work);
     let code = ExitCode::from(u8::from(plan.has_failed));
+    let files: Vec<_> = plan
+        .servers
+        .iter()
+        .map(|row| real_path(&row.file))
+        .collect();
     if !args.dry_run {
         plan.commit()?;
     }
+    let mut lines = Vec::new();
+    // After a dry run, what is guarded now would be taken for the outcome of the plan.
+    let is_current = !args.dry_run || !has_work;
+    if is_current && !args.undo && args.files.is_empty() {
+        let mut now = coverage(WRAP_CHECKS)
+            .context("your files are changed, but what is guarded cannot be read")?;
+        now.unprotected
+            .retain(|row| !files.contains(&real_path(&row.file)));
+        lines.extend(now.unprotected.iter().map(status::unprotected_line));
+        lines.extend(now.clients.iter().map(ToString::to_string));
+        report["clients"] = json!(now.clients);
+        report["elsewhere"] = json!(now.unprotected);
+    }
     if args.json {
+        report["outdated"] = json!(outdated_clients());
         print_json(&report)?;
     } else {
-        closing.iter().for_each(|line| report!("{line}"));
+        let blank = lines.first().map(|_| String::new());
+        blank
+            .iter()
+            .chain(&lines)
+            .chain(&closing)
+            .for_each(|line| report!("{line}"));
+        warn_of_outdated();
     }
     Ok(code)
+}
+
+/// The hook also reaches jobs that run without a person, so it takes an answer of its own.
+fn wants_hooks() -> anyhow::Result<bool> {
+    let clients = clients_without_hook();
+    if clients.is_empty() {
+        return Ok(false);
+    }
+    let answer = ask(&format!(
+        "A hook lets Tollgate guard every MCP tool of {}: in all projects, plugins and connectors, \
+         and in jobs that run without you. Install it (recommended)? [Y/n]",
+        clients.join(" and ")
+    ))?;
+    eprintln!();
+    Ok(answer.is_some_and(|own| ["", "y", "yes"].contains(&&*own)))
+}
+
+fn warn_of_outdated() {
+    for warning in outdated_clients() {
+        remark!("warning: {warning}");
+    }
 }
 
 fn show(plan: &Plan, args: &ProtectArgs) {
@@ -127,9 +185,13 @@ fn show(plan: &Plan, args: &ProtectArgs) {
         .chunk_by(|one, other| one.file == other.file)
         .map(|rows| {
             let names = rows.iter().map(|row| {
-                let is_old = row.state == State::Protected && !plan.changed.is_empty();
+                let note = match row.state {
+                    State::Protected if !plan.changed.is_empty() => " (protected already)",
+                    State::Hooked => " (by the hook)",
+                    _ => "",
+                };
                 let name = row.name.as_deref().unwrap_or_default();
-                format!("{name}{}", if is_old { " (protected already)" } else { "" })
+                format!("{name}{note}")
             });
             [
                 rows[0].client.to_owned(),
@@ -137,18 +199,31 @@ fn show(plan: &Plan, args: &ProtectArgs) {
                 Vec::from_iter(names).join(", "),
             ]
         });
-    if !listed.is_empty() {
-        print!("{}", table(&["CLIENT", "FILE", "SERVERS"], &[], rows));
+    let hooks = plan.hooks.iter().map(|(client, file)| {
+        [
+            (*client).to_owned(),
+            shown(file),
+            "all, by the hook".to_owned(),
+        ]
+    });
+    if !listed.is_empty() || !plan.hooks.is_empty() {
+        let text = table(&["CLIENT", "FILE", "SERVERS"], &[], rows.chain(hooks));
+        text.lines().for_each(|line| report!("{line}"));
     }
     for row in &plan.servers {
         if let Some(why) = &row.not_started {
             report!("Not started: {} ({}): {why}", row.title(), row.client);
         } else if let Some(why) = &row.why {
-            report!("Not protected: {} ({}): {why}", row.title(), row.client);
+            let what = if row.state == State::Hooked {
+                "Left to the hook"
+            } else {
+                "Not protected"
+            };
+            report!("{what}: {} ({}): {why}", row.title(), row.client);
         }
     }
     if !args.undo {
-        report!("{UNSEEN}");
+        report!("{}", plan.unseen);
     }
     plan.remarks.iter().for_each(|remark| remark!("{remark}"));
 }
@@ -163,7 +238,8 @@ fn question(plan: &Plan) -> String {
 }
 
 fn closing(plan: &Plan, args: &ProtectArgs, has_work: bool) -> Vec<String> {
-    let is_protected = |row: &ServerRow| matches!(row.state, State::New | State::Protected);
+    let is_protected =
+        |row: &ServerRow| matches!(row.state, State::New | State::Protected | State::Hooked);
     let mut lines = vec![String::new()];
     if args.dry_run && has_work {
         lines.push(format!(
@@ -177,7 +253,8 @@ fn closing(plan: &Plan, args: &ProtectArgs, has_work: bool) -> Vec<String> {
     } else {
         lines.push("Nothing was changed.".to_owned());
     }
-    if plan.servers.iter().any(is_protected) && !args.dry_run {
+    let has_hooks = !plan.hooks.is_empty() && !args.undo;
+    if (has_hooks || plan.servers.iter().any(is_protected)) && !args.dry_run {
         lines.extend(
                 [
                     "  tollgate dashboard         shows what your agents do, and the calls that wait for you",
@@ -197,11 +274,18 @@ fn confirm(question: &str, otherwise: &str) -> anyhow::Result<()> {
         io::stdin().is_terminal(),
         "nothing was changed, because there is no terminal to ask in: {otherwise}"
     );
-    eprint!("\n{} [y/N] ", proto::printable::line(question));
-    let mut line = String::new();
-    io::stdin().read_line(&mut line)?;
-    if !["y", "yes"].contains(&&*line.trim().to_lowercase()) {
-        bail!("nothing was changed");
-    }
+    let answer = ask(&format!("{question} [y/N]"))?;
+    ensure!(
+        answer.is_some_and(|own| ["y", "yes"].contains(&&*own)),
+        "nothing was changed"
+    );
     Ok(())
+}
+
+/// The answer in lower case. `None`: the input has ended.
+fn ask(question: &str) -> io::Result<Option<String>> {
+    eprint!("\n{} ", proto::printable::line(question));
+    let mut line = String::new();
+    let bytes = io::stdin().read_line(&mut line)?;
+    Ok((bytes > 0).then(|| line.trim().to_lowercase()))
 }

@@ -194,7 +194,9 @@ enum Recording {
 /// Runs `tollgate wrap`.
 pub fn run(mut args: WrapArgs) -> anyhow::Result<ExitCode> {
     args.resolve()?;
-    let mut setup = setup(&args)?;
+    let mut used = policy_in_use(&args)?;
+    let _presence = used.presence.take();
+    let mut setup = setup(&args, used)?;
     let server = match &args.upstream {
         Some(url) => {
             let server = if args.entry.is_given() {
@@ -290,13 +292,19 @@ fn trail(recording: Recording, used: &PolicyInUse) -> anyhow::Result<Option<Dire
     Ok(Some(trail))
 }
 
-fn setup(args: &WrapArgs) -> anyhow::Result<Setup> {
-    // The same server is started from many folders.
-    let address = format!("{:?}", (&args.upstream, &args.command));
-    let mut used = match &args.policy {
-        Some(path) => policy_file::start(args, path)?,
-        None => ProtectedServer::start(&args.entry, &fingerprint(&address))?,
-    };
+/// What tells a server from others. The same one is started from many folders.
+fn address(args: &WrapArgs) -> String {
+    format!("{:?}", (&args.upstream, &args.command))
+}
+
+fn policy_in_use(args: &WrapArgs) -> anyhow::Result<PolicyInUse> {
+    match &args.policy {
+        Some(path) => policy_file::start(args, path),
+        None => ProtectedServer::start(&args.entry, &fingerprint(&address(args))),
+    }
+}
+
+fn setup(args: &WrapArgs, mut used: PolicyInUse) -> anyhow::Result<Setup> {
     let (server_identity, mut label) = server_identity(args);
     let mut folder = env::current_dir().unwrap_or_default().display().to_string();
     if let Some((client, project)) = &used.origin {
@@ -309,7 +317,7 @@ fn setup(args: &WrapArgs) -> anyhow::Result<Setup> {
             pin: args.pin,
             ..ServerRules::default()
         },
-        pins: PinStore::in_directory(&used.state, &address, &label),
+        pins: PinStore::in_directory(&used.state, &address(args), &label),
         shared_directory: default_states(),
         later_policies: used.later_policies.take(),
         is_protected: args.entry.is_given(),

@@ -7,12 +7,14 @@
 mod claude_code;
 mod codex;
 mod gemini;
+mod hooks;
 mod launch;
 mod lists;
 mod others;
 mod reader;
 mod settings;
 
+pub(crate) use hooks::{HookGap, HookSettings, known_projects};
 pub(crate) use launch::{DeclaredServer, EntryKey, OffReason, Provider};
 pub(crate) use reader::UnreadableFile;
 

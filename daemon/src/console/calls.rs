@@ -30,6 +30,8 @@ pub(super) fn decision(line: &AuditLine) -> Markup {
                 ui::state(Tone::Warn, "cut off")
             }
             _ if other(line, "end") == Some("cancelled") => ui::state(Tone::Plain, "cancelled"),
+            // A hook does not hear the answer to the question that its client asks.
+            _ if other(line, "consent") == Some("asked") => ui::state(Tone::Warn, "asked"),
             _ if line.has_waited() => ui::state(Tone::Good, "approved"),
             _ => ui::state(Tone::Good, "allowed"),
         },

@@ -8,9 +8,10 @@ mod policies;
 mod servers;
 mod trail;
 
-use super::{UNSEEN, WrapChecks, coverage, server::ProtectedServer, wraps::all_states};
+use super::{Guarded, WrapChecks, coverage, server::ProtectedServer, wraps::all_states};
 use crate::admin::{
-    AdminError, ExceptionScope, LocalAdmin, LocalRules, Unprotected, UnprotectedServer,
+    AdminError, ExceptionScope, GuardedClient, LocalAdmin, LocalRules, Unprotected,
+    UnprotectedServer,
 };
 use http::StatusCode;
 use proto::admin::{
@@ -210,16 +211,28 @@ impl LocalRules for WrapAdmin {
     }
 
     fn unprotected(&self) -> Result<Unprotected, AdminError> {
-        let rows = coverage(self.0).map_err(with_status)?.unprotected;
-        let servers = rows.into_iter().map(|row| UnprotectedServer {
-            name: row.title(),
-            client: row.client,
-            project: row.project.map(|path| path.display().to_string()),
-            why: row.why.unwrap_or_default(),
+        let coverage = coverage(self.0).map_err(with_status)?;
+        let clients = coverage.clients.into_iter().map(|own| GuardedClient {
+            client: own.client,
+            is_whole: own.guarded == Guarded::All,
+            extent: own.extent(),
+            project: own.project.map(|path| path.display().to_string()),
+            why: own.why,
         });
+        let servers = coverage
+            .unprotected
+            .into_iter()
+            .map(|row| UnprotectedServer {
+                name: row.title(),
+                client: row.client,
+                project: row.project.map(|path| path.display().to_string()),
+                why: row.why.unwrap_or_default(),
+            });
         Ok(Unprotected {
             servers: servers.collect(),
-            unseen: UNSEEN,
+            unseen: coverage.unseen,
+            clients: clients.collect(),
+            outdated: coverage.outdated,
         })
     }
 }

@@ -161,6 +161,14 @@ fn server_and_part(named: &str, may_be_server: bool) -> anyhow::Result<(&str, Op
 
 /// Values are stored only as a hash, so a person can tell them only by their start.
 fn reach(setup: &StartedSetup) -> String {
+    let client = &setup.client;
+    if setup.follows_only_name() {
+        return format!(
+            "Tollgate can read no entry of this server, so this holds for whatever server has its name in {client}."
+        );
+    } else if setup.is_of_hook() {
+        return format!("This holds in {client}, until an entry of this name changes.");
+    }
     let folder = setup.folder().map(shown).unwrap_or_default();
     let extent = if setup.is_outside {
         "only there"

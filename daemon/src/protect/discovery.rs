@@ -8,7 +8,7 @@ use crate::client_files::{
     clients::App,
     document::{Document, unfenced},
     origin, read,
-    startup::UnreadableFile,
+    startup::{UnreadableFile, known_projects},
 };
 use anyhow::Context as _;
 use clap::ValueEnum as _;
@@ -56,10 +56,26 @@ pub(super) fn files(named: &[PathBuf]) -> anyhow::Result<ClientFiles> {
     Ok(files)
 }
 
-/// Also the files and the projects in which these servers have been seen, in all worktrees.
+/// The files that a client reads in this folder, the nearest first.
+pub(super) fn of_client(app: App, folder: &Path) -> ClientFiles {
+    let mut files = ClientFiles::default();
+    let of_projects = folder.ancestors().flat_map(|above| files_of(app, above));
+    for path in of_projects.chain(origin::user_files(app)) {
+        files.add(app, path);
+    }
+    files
+}
+
+/// Also the files and the projects in which these servers have been seen, and the projects that
+/// the clients know, in all worktrees.
 pub(super) fn everywhere(servers: &[ProtectedServer]) -> anyhow::Result<ClientFiles> {
     let mut files = files(&[])?;
-    files.add_projects(projects_of(servers));
+    let known = known_projects().into_iter();
+    let mut projects: BTreeSet<_> = known
+        .flat_map(|own| Project::at(&own).in_all_worktrees())
+        .collect();
+    projects.extend(projects_of(servers));
+    files.add_projects(projects.into_iter().collect());
     for location in servers.iter().flat_map(|server| &server.locations) {
         files.add(location.client, location.file.clone());
     }

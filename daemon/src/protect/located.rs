@@ -6,6 +6,8 @@ use super::{
     server::{EntryLocation, Identity, StartPlace},
 };
 use crate::client_files::{
+    app::TRANSPORT_KEYS,
+    clients::App,
     command_line::CommandLine,
     document::{Document, Entry, members},
     origin, read,
@@ -30,7 +32,7 @@ pub(super) struct LocatedEntry {
     pub key: String,
     /// `None`: it is the user's own, and counts in every project.
     pub project: Option<Project>,
-    value: Value,
+    pub value: Value,
 }
 
 /// The entries that may have started this process.
@@ -51,6 +53,38 @@ impl LocatedEntry {
             file.project(entry),
             value,
         ))
+    }
+
+    /// An entry that may not be protected. It then has the identity that `protect` would give it.
+    pub(super) fn as_written(file: &Document, entry: &Entry) -> Option<Self> {
+        let identity =
+            entry::identity_in(&entry.value).unwrap_or_else(|| entry::identity(file, entry));
+        let project = file.project(entry);
+        Some(Self::at(
+            identity.checked().ok()?,
+            &entry.name,
+            &file.path,
+            project,
+            &entry.value,
+        ))
+    }
+
+    /// Stands for a server that no readable file has, in this project or in all.
+    pub(super) fn unwritten(client: App, name: &str, project: Option<&Path>) -> Self {
+        let identity = Identity {
+            id: format!("h{:.8}", crate::hash::fingerprint(name)),
+            client,
+            name: name.to_owned(),
+        };
+        Self::at(identity, name, Path::new(""), project, &Value::Null)
+    }
+
+    /// The keys that say how its server is reached. They may have secrets.
+    pub(super) fn transport(&self) -> Value {
+        TRANSPORT_KEYS
+            .iter()
+            .map(|key| self.value[key].clone())
+            .collect()
     }
 
     fn at(
@@ -269,7 +303,7 @@ pub(super) fn entries_of(text: &str, at: &EntryLocation) -> Vec<LocatedEntry> {
     file.entries.iter().filter_map(located).collect()
 }
 
-fn working_directory() -> PathBuf {
+pub(super) fn working_directory() -> PathBuf {
     let here = real_path(&env::current_dir().unwrap_or_default());
     // JSON cannot store a path that is not Unicode.
     here.to_string_lossy().into_owned().into()

@@ -8,7 +8,7 @@ use super::{
     located::LocatedEntry,
     registry::Registry,
     repository::{Project, real_path},
-    server::ProtectedServer,
+    server::{ProtectedServer, StartedSetup},
     targets::{PresentTarget, described},
 };
 use crate::client_files::{
@@ -103,6 +103,11 @@ impl NamedServer {
         let nearest = meant.iter().map(|(nearness, _)| *nearness).max();
         meant.retain(|(nearness, _)| Some(*nearness) == nearest);
         let entries = Vec::from_iter(meant.into_iter().filter_map(|(_, entry)| entry));
+        if entries.is_empty()
+            && let Some(found) = Self::under_hook(name, &titled, &mut registry, &here)
+        {
+            return Ok(found);
+        }
         let titles = Vec::from_iter(titled.iter().map(|(title, _)| &**title)).join(", ");
         match (entries.first(), by_title) {
             (Some((_, first)), _) => {
@@ -133,12 +138,58 @@ impl NamedServer {
         }
     }
 
+    /// The server of this name or title whose calls the hook judges here. Where several clients
+    /// have it, the newest target comes first.
+    fn under_hook(
+        name: &str,
+        titled: &[(String, ProtectedServer)],
+        registry: &mut Registry,
+        here: &Path,
+    ) -> Option<Self> {
+        let by_title = with_title(titled, name).filter(|own| own.name != name);
+        let named = titled
+            .iter()
+            .map(|(_, own)| own)
+            .filter(|own| own.name == name);
+        let mut targets: Vec<_> = named
+            .chain(by_title)
+            .flat_map(|own| registry.hooked_targets(own))
+            .collect();
+        let in_clone = Project::at(here).folder_in_clone;
+        let nearness = |target: &PresentTarget| {
+            let project = target
+                .rules
+                .setup
+                .as_ref()
+                .and_then(|own| own.project.as_deref());
+            Nearness::of(project, &in_clone)
+        };
+        let nearest = targets.iter().map(nearness).max();
+        let nearest = nearest.filter(|own| *own > Nearness::OtherProject || by_title.is_some())?;
+        targets.retain(|own| nearness(own) == nearest);
+        targets.reverse();
+        Some(Self {
+            servers: targets[0].rules.servers[..1].to_vec(),
+            targets,
+            here: here.to_owned(),
+        })
+    }
+
     /// The target for an exception, which is never guessed. `option` is such as `--allow a/b`.
     pub(super) fn only_target(&self, name: &str, option: &str) -> anyhow::Result<&PresentTarget> {
         let first = self
             .targets
             .first()
             .with_context(|| format!("`{name}` {NOT_PROTECTED}"))?;
+        // No file can be named for a plugin or a connector. The question says which client is meant.
+        if first
+            .rules
+            .setup
+            .as_ref()
+            .is_some_and(StartedSetup::is_of_hook)
+        {
+            return Ok(first);
+        }
         let mut certain = self
             .targets
             .iter()

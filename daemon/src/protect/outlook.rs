@@ -26,7 +26,10 @@ use std::collections::BTreeSet;
 
 impl ProtectedServer {
     pub(crate) fn pins(&self) -> anyhow::Result<PinStore> {
-        let command = self.command.as_ref();
+        let command = self
+            .command
+            .as_deref()
+            .or(self.is_hooked().then_some(super::hook::PINS));
         let command = command.context("it has not run under protection yet: start its client")?;
         Ok(PinStore::by_fingerprint(&self.state(), command, &self.name))
     }

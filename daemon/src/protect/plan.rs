@@ -2,9 +2,12 @@
 
 use super::{
     Plan, Request, ServerRow, State, discovery, entry,
+    guards::Hooks,
+    hook::HookedServer,
     located::LocatedEntry,
     program::Program,
     registry::Registry,
+    repository::real_path,
     shown,
     survey::{Decision, Survey},
     undo,
@@ -14,7 +17,9 @@ use crate::client_files::{
     changes::Access,
     document::Document,
     edit::{self, Replacements},
-    git, is_in_cache,
+    git,
+    hooks::HookClient,
+    is_in_cache,
 };
 use anyhow::{Context as _, bail, ensure};
 
@@ -30,9 +35,21 @@ pub(super) fn make(args: &Request) -> anyhow::Result<Plan> {
     let mut plan = Plan::default();
     let mut registry = Registry::load()?;
     let mut survey = Survey::new(&files, &registry, &args.include, args.checks)?;
+    let hooks = plan.add_hooks(args, &files, &survey.program)?;
     for file in &files.documents {
-        plan.add_file(file, &mut survey, &mut registry)
+        plan.add_file(file, args, &hooks, &mut survey, &mut registry)
             .with_context(|| file.path.display().to_string())?;
+    }
+    if args.files.is_empty() {
+        plan.servers.extend(survey.others(&files));
+    }
+    hooks.cover(&mut plan.servers, &files);
+    for row in plan
+        .servers
+        .iter_mut()
+        .filter(|row| row.state == State::Hooked)
+    {
+        row.add_hooked(&files, &mut registry);
     }
     // A server's policy also restricts its namesakes where they are started outside their projects.
     for server in &mut registry.servers {
@@ -50,11 +67,9 @@ pub(super) fn make(args: &Request) -> anyhow::Result<Plan> {
         }
     }
     plan.registry = Some(registry);
-    if args.files.is_empty() {
-        plan.servers.extend(survey.others(&files));
-    }
+    plan.unseen = hooks.unseen();
     ensure!(
-        !plan.servers.is_empty(),
+        !plan.servers.is_empty() || hooks.is_any_installed(),
         "no MCP server was found in the files of your clients or of this project: name a file, as in `tollgate protect servers.json`"
     );
     plan.remarks.extend(survey.warnings);
@@ -71,20 +86,65 @@ pub(super) fn make(args: &Request) -> anyhow::Result<Plan> {
     Ok(plan)
 }
 
+impl ServerRow {
+    /// Gives a server that only the hook guards its policy, so that its user can find that before
+    /// the first call. One that is no entry of these files gets it with that call.
+    fn add_hooked(&mut self, files: &discovery::ClientFiles, registry: &mut Registry) {
+        let file = files.documents.iter().find(|own| own.path == self.file);
+        let entry = file.and_then(|file| {
+            file.entries
+                .iter()
+                .find(|own| Some(own.title()) == self.name)
+        });
+        let folder = self.project.clone().or_else(std::env::home_dir);
+        if let (Some(entry), Some(client), Some(folder)) = (entry, HookClient::of(self.app), folder)
+        {
+            let rules = registry.note_hooked(&HookedServer::find(
+                client,
+                &entry.name,
+                None,
+                &real_path(&folder),
+            ));
+            self.other_policies = rules.policies();
+            self.policy = Some(self.other_policies.remove(0));
+        }
+    }
+}
+
 impl Plan {
     fn add_file(
         &mut self,
         file: &Document,
+        request: &Request,
+        hooks: &Hooks,
         survey: &mut Survey<'_>,
         registry: &mut Registry,
     ) -> anyhow::Result<()> {
-        let decisions = survey.decide(file);
+        let mut decisions = survey.decide(file);
+        let project = file.origin.is_of_project.then_some(&*file.origin.base);
+        let is_hooked = hooks.is_active(file.origin.app, project);
+        if request.spares_tracked && is_hooked && git::is_tracked(&real_path(&file.path)) {
+            let is_spared = |own: &&mut Decision<'_>| {
+                own.new.is_some()
+                    && entry::identity_in(&own.entry.value).is_none()
+                    && !request.include.contains(&own.entry.name)
+            };
+            for decision in decisions.iter_mut().filter(is_spared) {
+                decision.new = None;
+                decision.row.leave(format!(
+                    "git tracks its file, which therefore stays as it is: `tollgate protect {}` rewrites it all the same",
+                    shown(&file.path)
+                ));
+            }
+        }
         let replacements = Vec::from_iter(
             decisions
                 .iter()
                 .filter_map(|own| Some((own.entry, own.new.clone()?))),
         );
-        let failure = self.change_file(file, &replacements, &survey.program).err();
+        let failure = self
+            .change_file(file, &replacements, &survey.program, is_hooked)
+            .err();
         for Decision {
             entry,
             mut row,
@@ -116,6 +176,7 @@ impl Plan {
         file: &Document,
         replacements: &Replacements<'_>,
         program: &Program,
+        is_hooked: bool,
     ) -> anyhow::Result<()> {
         if replacements.is_empty() {
             return Ok(());
@@ -130,6 +191,12 @@ impl Plan {
                 "warning: git tracks {name}. If you commit this change, your colleagues will need Tollgate too, or these \
                  servers will not start for them"
             ));
+            if !is_hooked {
+                self.remarks.push(format!(
+                    "warning: while {name} is not committed, its servers are not guarded in a new worktree or after `git stash`, \
+                     unless their client has the hook"
+                ));
+            }
         }
         let has_path = replacements
             .iter()

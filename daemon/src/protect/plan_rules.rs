@@ -26,8 +26,7 @@ impl Plan {
     ) {
         let found = registry.enter(entry);
         let name = &entry.identity.name;
-        let all = registry.applicable(&found.all(), None, None).servers;
-        let mut policies = Vec::from_iter(all.iter().map(ProtectedServer::policy));
+        let mut policies = registry.applicable(&found.all(), None, None).policies();
         if policies.len() > 1 {
             self.remarks.push(format!(
                 "all of these policies apply to {name} ({}): {}",
@@ -125,8 +124,9 @@ impl Plan {
             ));
         }
         self.changes_baseline |= has_vanished || text != written.as_deref().unwrap_or(BASELINE);
-        let is_needed =
-            self.changes_baseline || self.servers.iter().any(|row| row.policy.is_some());
+        let is_needed = self.changes_baseline
+            || !self.hooks.is_empty()
+            || self.servers.iter().any(|row| row.policy.is_some());
         if is_needed && written.as_ref() != Some(&text) {
             let target = dunce::canonicalize(&file.path).unwrap_or(file.path);
             for (path, text) in [(target, text), (file.marker, String::new())] {

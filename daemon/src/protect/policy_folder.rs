@@ -8,6 +8,7 @@ use super::{
     shown,
 };
 use crate::client_files::{origin, read};
+use proto::policy::Loaded;
 use std::{
     collections::BTreeSet,
     fs,
@@ -79,9 +80,11 @@ pub(crate) fn unused_policies() -> anyhow::Result<Vec<String>> {
 
 /// Whether a file says more than a new policy does.
 pub(super) fn has_rules(path: &Path) -> bool {
-    let meaning = |text: &str| serde_json::to_value(load_server_file(text).ok()?.policy).ok();
-    read(path)
-        .ok()
-        .flatten()
-        .is_some_and(|text| meaning(&text) != meaning(POLICY))
+    let text = read(path).ok().flatten();
+    text.is_some_and(|text| !load_server_file(&text).is_ok_and(|own| is_without_rules(&own)))
+}
+
+pub(super) fn is_without_rules(file: &Loaded) -> bool {
+    let meaning = |file: &Loaded| serde_json::to_value(&file.policy).ok();
+    load_server_file(POLICY).is_ok_and(|new| meaning(&new) == meaning(file))
 }

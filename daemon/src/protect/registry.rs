@@ -6,8 +6,8 @@
 use super::{
     first_format,
     located::{Candidates, LocatedEntry},
-    policy_folder,
-    repository::{Project, RootCommit},
+    policy_folder, release,
+    repository::{Project, RootCommit, RootSearch},
     server::{
         EntryLocation, Identity, ProtectedServer, Scope, StartedSetup, Target, home,
         protected_states, rule_file,
@@ -25,7 +25,11 @@ use crate::{
 use anyhow::{Context as _, ensure};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-use std::{cmp::Reverse, collections::HashMap, path::PathBuf};
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, HashMap},
+    path::PathBuf,
+};
 
 const VERSION: u32 = 1;
 
@@ -35,6 +39,11 @@ pub(super) struct Registry {
     /// The key of the hashes in targets. The files of servers may be shared, and this one is not.
     key: [u8; 32],
     pub servers: Vec<ProtectedServer>,
+    /// For each clone, what git has found at its last commit. An earlier release drops this.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    searches: BTreeMap<PathBuf, RootSearch>,
+    #[serde(skip)]
+    has_new_search: bool,
     /// The servers as they were read.
     #[serde(skip)]
     stored: Vec<ProtectedServer>,
@@ -91,6 +100,8 @@ impl Registry {
             version: VERSION,
             key: clock::random(),
             servers: Vec::new(),
+            searches: BTreeMap::new(),
+            has_new_search: false,
             stored: Vec::new(),
             roots: HashMap::new(),
             home: PathBuf::new(),
@@ -107,7 +118,8 @@ impl Registry {
     /// changes nothing. A server also starts where nothing can be written.
     pub(super) fn update<T>(mut self, change: impl Fn(&mut Self) -> T) -> T {
         let unsaved = change(&mut self);
-        if self.servers == self.stored {
+        release::note();
+        if self.servers == self.stored && !self.has_new_search {
             return unsaved;
         }
         let save = || {
@@ -116,6 +128,8 @@ impl Registry {
             let _lock = file.lock().with_context(path)?;
             let mut present = Self::load()?;
             present.roots = self.roots;
+            present.searches.extend(self.searches);
+            present.searches.retain(|clone, _| clone.exists());
             let outcome = change(&mut present);
             file.write(&present).with_context(path)?;
             anyhow::Ok(outcome)
@@ -128,7 +142,7 @@ impl Registry {
 
     /// Writes the list together with other files, or none of them.
     pub(super) fn commit_with(&self, mut changes: Changes) -> anyhow::Result<()> {
-        if self.servers == self.stored {
+        if self.servers == self.stored && !self.has_new_search {
             return changes.commit(|| Ok(()));
         }
         let file = registry_file()?;
@@ -143,42 +157,82 @@ impl Registry {
         changes.commit(|| Ok(()))
     }
 
-    /// Finds the servers of an entry, and adds one if it has none.
+    /// Finds the servers of a protected entry, adds one if it has none, and notes where it is.
     pub(super) fn enter(&mut self, entry: &LocatedEntry) -> Membership {
-        let Identity { id, name, .. } = &entry.identity;
-        self.add_unlisted(&entry.identity);
-        self.learn_first_commits(name);
-        let root = match &entry.project {
-            Some(project) => self.root_of(project),
-            None => RootCommit::Absent,
-        };
+        let found = self.join(entry);
+        for &at in &found.own {
+            let server = &mut self.servers[at];
+            first_format::bind_entry(server, entry, &found.entry_hash, found.own.len() == 1);
+            server.ids.insert(entry.identity.id.clone());
+        }
+        self.servers[found.own[0]].add_location(&entry.location);
+        found
+    }
+
+    /// Finds the servers of any entry, and adds one if it has none.
+    pub(super) fn join(&mut self, entry: &LocatedEntry) -> Membership {
+        let root = self.prepare(entry);
         let mut own = self.servers_of(entry, root.known());
         if own.is_empty() {
             let clone = entry.project.as_ref().map(|project| project.clone.clone());
             let scope = clone.map_or(Scope::User, Scope::of_clone);
-            own.push(self.add(name, scope));
+            own.push(self.add(&entry.identity.name, scope));
         }
-        let mut possible = self.indexes(|server| match &root {
-            _ if server.name == *name && server.scope == Scope::Unknown => true,
+        let mut possible = self.possible_servers(entry, &root);
+        possible.retain(|at| !own.contains(at));
+        for &at in &own {
+            self.servers[at]
+                .scope
+                .learn(entry.project.as_ref(), root.known());
+        }
+        Membership {
+            own,
+            possible,
+            entry_hash: self.hash(&json!([entry.written_target(), root.known()])),
+        }
+    }
+
+    /// The listed servers whose restrictions an entry would have.
+    pub(super) fn restricting(&mut self, entry: &LocatedEntry) -> Vec<usize> {
+        let name = &entry.identity.name;
+        // Only a repository's server makes it worth asking git.
+        let has_repository =
+            |own: &ProtectedServer| own.name == *name && own.scope.clones().next().is_some();
+        let root = if self.servers.iter().any(has_repository) {
+            self.prepare(entry)
+        } else {
+            RootCommit::Absent
+        };
+        [
+            self.servers_of(entry, root.known()),
+            self.possible_servers(entry, &root),
+        ]
+        .concat()
+    }
+
+    /// Brings the servers of an entry's name up to date, and returns the root of its repository.
+    fn prepare(&mut self, entry: &LocatedEntry) -> RootCommit {
+        self.add_unlisted(&entry.identity);
+        self.learn_first_commits(&entry.identity.name);
+        match &entry.project {
+            Some(project) => self.root_of(project),
+            None => RootCommit::Absent,
+        }
+    }
+
+    /// The servers that may be an entry's, and the user's own of its name, which a project's entry
+    /// takes the place of.
+    fn possible_servers(&self, entry: &LocatedEntry, root: &RootCommit) -> Vec<usize> {
+        let Identity { id, name, .. } = &entry.identity;
+        self.indexes(|server| match root {
+            _ if server.name == *name && matches!(server.scope, Scope::Unknown | Scope::User) => {
+                true
+            }
             _ if server.name != *name || !server.scope.has_any_root() => server.ids.contains(id),
             RootCommit::Known(_) => false,
             RootCommit::Absent => server.ids.contains(id),
             RootCommit::Unknown => true,
-        });
-        possible.retain(|at| !own.contains(at));
-        let entry_hash = self.hash(&json!([entry.written_target(), root.known()]));
-        for &at in &own {
-            let server = &mut self.servers[at];
-            first_format::bind_entry(server, entry, &entry_hash, own.len() == 1);
-            server.ids.insert(id.clone());
-            server.scope.learn(entry.project.as_ref(), root.known());
-        }
-        self.servers[own[0]].add_location(&entry.location);
-        Membership {
-            own,
-            possible,
-            entry_hash,
-        }
+        })
     }
 
     /// Notes the start of a `wrap`. `command` is the fingerprint of its command or URL.
@@ -303,8 +357,16 @@ impl Registry {
 
     /// Where git does not answer, as under a client with another `PATH`, its last answer counts.
     fn root_of(&mut self, project: &Project) -> RootCommit {
-        let asked = self.roots.entry(project.clone.clone());
-        match asked.or_insert_with(|| project.root_commit()).clone() {
+        let asked = self.roots.entry(project.clone.clone()).or_insert_with(|| {
+            let earlier = self.searches.get(&project.clone);
+            let (root, search) = project.root_commit(earlier);
+            if let Some(search) = search.filter(|new| earlier != Some(new)) {
+                self.searches.insert(project.clone.clone(), search);
+                self.has_new_search = true;
+            }
+            root
+        });
+        match asked.clone() {
             RootCommit::Unknown => {
                 let mut scopes = self.servers.iter().rev().map(|server| &server.scope);
                 let last = scopes.find_map(|scope| scope.root_at(&project.clone));
@@ -349,7 +411,7 @@ impl Registry {
         Vec::from_iter((0..self.servers.len()).filter(|&at| is_wanted(&self.servers[at])))
     }
 
-    fn hash(&self, value: &Value) -> String {
+    pub(super) fn hash(&self, value: &Value) -> String {
         keyed_fingerprint(&self.key, &value.to_string())
     }
 }

@@ -1,6 +1,7 @@
 //! Tells to which repository, and to which clone of it, a project belongs.
 
 use crate::{client_files::origin, clock, file};
+use serde::{Deserialize, Serialize};
 use std::{
     fs,
     path::{Path, PathBuf},
@@ -11,7 +12,7 @@ use std::{
 
 /// How long git may search a history. A client waits for its server meanwhile.
 const GIT_TIME: Duration = Duration::from_secs(3);
-const GIT_POLL: Duration = Duration::from_millis(2);
+const GIT_POLL: Duration = Duration::from_millis(1);
 
 #[derive(Clone, Debug)]
 pub(super) struct Project {
@@ -31,6 +32,20 @@ pub(super) enum RootCommit {
     Absent,
     /// The clone is shallow, or git does not answer. It may be any repository.
     Unknown,
+}
+
+/// A search for the root commit. The next one need only look at the commits that have come since.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(super) struct RootSearch {
+    head: String,
+    /// `None`: the history is too long for [`GIT_TIME`].
+    root: Option<String>,
+}
+
+/// Why git has given no answer.
+enum GitFailure {
+    Failed,
+    TooSlow,
 }
 
 impl Project {
@@ -74,16 +89,44 @@ impl Project {
         all.filter(|folder| folder.is_dir()).collect()
     }
 
-    pub(super) fn root_commit(&self) -> RootCommit {
-        match &self.git_directory {
-            None => RootCommit::Absent,
-            Some(git) if git.join("shallow").exists() => RootCommit::Unknown,
-            Some(git) => match first_commit(git) {
-                None => RootCommit::Unknown,
-                Some(commit) if commit.is_empty() => RootCommit::Absent,
-                Some(commit) => RootCommit::Known(commit),
-            },
-        }
+    /// Also returns what the next search can begin with.
+    pub(super) fn root_commit(
+        &self,
+        earlier: Option<&RootSearch>,
+    ) -> (RootCommit, Option<RootSearch>) {
+        let git = match &self.git_directory {
+            None => return (RootCommit::Absent, None),
+            Some(git) if git.join("shallow").exists() => return (RootCommit::Unknown, None),
+            Some(git) => git,
+        };
+        let head = match commits(git, &["--max-count=1", "HEAD"]) {
+            Ok(head) if head.is_empty() => return (RootCommit::Absent, None),
+            Ok(head) => head,
+            Err(_) => return (RootCommit::Unknown, None),
+        };
+        let search = match earlier.filter(|own| own.head == head) {
+            Some(same) => Some(same.clone()),
+            None => RootSearch::run(git, head, earlier),
+        };
+        let root = search.as_ref().and_then(|own| own.root.clone());
+        (root.map_or(RootCommit::Unknown, RootCommit::Known), search)
+    }
+}
+
+impl RootSearch {
+    /// Only first parents count, so that a merge of another history does not change the answer.
+    fn run(git: &Path, head: String, earlier: Option<&Self>) -> Option<Self> {
+        let searched = earlier.map(|own| format!("^{}", own.head));
+        let mut arguments = vec!["--first-parent", "--max-parents=0", &head];
+        arguments.extend(searched.as_deref());
+        let root = match commits(git, &arguments) {
+            // The history has joined the one that was searched before.
+            Ok(root) if root.is_empty() => earlier?.root.clone(),
+            Ok(root) => Some(root),
+            Err(GitFailure::TooSlow) => None,
+            Err(GitFailure::Failed) => return None,
+        };
+        Some(Self { head, root })
     }
 }
 
@@ -97,7 +140,7 @@ impl RootCommit {
 }
 
 /// The path without symbolic links, if it exists.
-pub(super) fn real_path(path: &Path) -> PathBuf {
+pub(crate) fn real_path(path: &Path) -> PathBuf {
     dunce::canonicalize(path).unwrap_or_else(|_| path.to_owned())
 }
 
@@ -113,11 +156,12 @@ fn common_git_directory(top: &Path) -> PathBuf {
     real_path(&named_in(own.join("commondir"), "").unwrap_or(own))
 }
 
-/// Only first parents count, so that a merge of another history does not change the answer.
-fn first_commit(git_directory: &Path) -> Option<String> {
+/// What `git rev-list` prints, which must be short.
+fn commits(git_directory: &Path, arguments: &[&str]) -> Result<String, GitFailure> {
     let mut git = Command::new("git")
-        .args(["rev-list", "--ignore-missing", "--first-parent"])
-        .args(["--max-parents=0", "HEAD", "--"])
+        .args(["rev-list", "--ignore-missing"])
+        .args(arguments)
+        .arg("--")
         .env("GIT_DIR", git_directory)
         // A partial clone would fetch what it lacks, by a program that its configuration names.
         .env("GIT_ALLOW_PROTOCOL", "")
@@ -125,16 +169,19 @@ fn first_commit(git_directory: &Path) -> Option<String> {
         .stdout(Stdio::piped())
         .stderr(Stdio::null())
         .spawn()
-        .ok()?;
+        .map_err(|_| GitFailure::Failed)?;
     let began = clock::instant();
-    while git.try_wait().ok()?.is_none() {
+    while git.try_wait().map_err(|_| GitFailure::Failed)?.is_none() {
         if clock::since(began) > GIT_TIME {
             let _ = git.kill().and_then(|()| git.wait());
-            return None;
+            return Err(GitFailure::TooSlow);
         }
         thread::sleep(GIT_POLL);
     }
-    let output = git.wait_with_output().ok()?;
-    let commit = String::from_utf8(output.stdout).ok()?;
-    output.status.success().then(|| commit.trim().to_owned())
+    let output = git
+        .wait_with_output()
+        .ok()
+        .filter(|own| own.status.success());
+    let text = output.and_then(|own| String::from_utf8(own.stdout).ok());
+    Ok(text.ok_or(GitFailure::Failed)?.trim().to_owned())
 }

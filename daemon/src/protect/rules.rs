@@ -4,8 +4,10 @@ use super::{
     exceptions::StoredException,
     guarded,
     located::Candidates,
+    policy_folder::{has_rules, is_without_rules},
     registry::{Applicable, Registry},
-    server::{CONFIG_FOLDER, ProtectedArgs, ProtectedServer, STATE_FOLDER, home},
+    running::{Presence, RunningWrap},
+    server::{CONFIG_FOLDER, ProtectedArgs, ProtectedServer, STATE_FOLDER, Scope, home},
     server_file::ServerFile,
     shown,
     wraps::{
@@ -114,6 +116,7 @@ impl ProtectedServer {
     /// `command` is the fingerprint of the server's command or URL.
     pub(crate) fn start(args: &ProtectedArgs, command: &str) -> anyhow::Result<PolicyInUse> {
         let identity = args.clone().checked()?;
+        let mut presence = Presence::begin();
         let registry = Registry::load()?;
         let candidates = Candidates::find(&identity, &registry.locations_of(&identity.name));
         let rules = registry.update(|registry| registry.start(&identity, &candidates, command));
@@ -122,10 +125,11 @@ impl ProtectedServer {
                 "tollgate: warning: it is not certain which entry has started this server, so no exception holds"
             );
         }
-        if rules.servers.len() > 1 {
+        let policies = rules.policy_paths();
+        if policies.len() > 1 {
             remark!(
                 "tollgate: all of these policies apply: {}",
-                rules.policy_paths().join(", ")
+                policies.join(", ")
             );
         }
         let near = candidates.entries.first().filter(|_| candidates.are_near);
@@ -137,6 +141,19 @@ impl ProtectedServer {
         );
         let own = &rules.servers[0];
         let state = own.state();
+        if let Some(presence) = &mut presence {
+            let mut wrap = RunningWrap::new(identity.client, &identity.id, state.clone(), command);
+            wrap.names = candidates
+                .entries
+                .iter()
+                .map(|own| own.key.clone())
+                .collect();
+            // The file may have changed since the client has read it.
+            if wrap.names.is_empty() {
+                wrap.names.push(identity.name.clone());
+            }
+            presence.describe(&wrap);
+        }
         let name_in_approvals = rules.setup.as_ref().map(|setup| own.name_with(setup));
         let (policy, later_policies) = rule_files::follow(rules)?;
         Ok(PolicyInUse {
@@ -146,6 +163,7 @@ impl ProtectedServer {
             name_in_approvals,
             origin: Some(origin),
             later_policies: Some(later_policies),
+            presence,
         })
     }
 
@@ -195,9 +213,18 @@ impl Applicable {
     }
 
     pub(super) fn policy_paths(&self) -> Vec<String> {
-        self.servers
+        self.policies().iter().map(|path| shown(path)).collect()
+    }
+
+    /// The user's own policy applies to every project's server of its name, and is worth a mention
+    /// there only if it has rules.
+    pub(super) fn policies(&self) -> Vec<PathBuf> {
+        let others = self.servers[1..].iter();
+        let others = others.filter(|own| own.scope != Scope::User || has_rules(&own.policy()));
+        self.servers[..1]
             .iter()
-            .map(|own| shown(&own.policy()))
+            .chain(others)
+            .map(ProtectedServer::policy)
             .collect()
     }
 
@@ -231,6 +258,10 @@ impl Applicable {
         let mut warnings = String::new();
         let mut policies = Vec::new();
         for (server, loaded) in self.servers.iter().zip(&mut sources) {
+            // Beside any policy that is enforced, one in shadow mode would not even record.
+            if !policies.is_empty() && server.scope == Scope::User && is_without_rules(loaded) {
+                continue;
+            }
             let name = server.policy().display().to_string();
             loaded
                 .remarks

@@ -143,6 +143,7 @@ pub(super) struct Target {
     /// A keyed hash of the entry as it is written, and of its clone. `protect` can compute it too.
     pub entry: String,
     /// A keyed hash of the command or URL and the variables, as the client has filled them in.
+    /// The hook sees none of those, and has `hook` here, with what it knows of the server's source.
     pub values: String,
     /// The working directory, on which any command may act, by its path in the main worktree.
     /// `None`: the server has a URL, or has started at the top of its entry's project.
@@ -309,23 +310,35 @@ impl ProtectedServer {
 
     pub(super) fn add_setup(&mut self, candidates: &Candidates, target: &Target) {
         let entry = &candidates.entries[0];
-        let highest = self.setups.iter().map(|own| own.number).max();
-        let known = self.setups.iter().find(|own| own.target == *target);
-        let number = known.map_or(highest.unwrap_or(0) + 1, |own| own.number);
-        let place = Some(entry.present_place());
-        self.setups
-            .retain(|own| own.target != *target || own.place != place);
-        self.setups.push(StartedSetup {
-            number,
-            place,
+        self.push_setup(StartedSetup {
+            number: self.number_of(target),
+            place: Some(entry.present_place()),
             target: target.clone(),
             client: entry.identity.client.client().name.to_owned(),
             project: entry.folder_in_clone().map(Path::to_owned),
             is_outside: !candidates.are_near,
         });
+    }
+
+    /// The number that the setups of this target have, or else a new one.
+    pub(super) fn number_of(&self, target: &Target) -> u64 {
+        let highest = self.setups.iter().map(|own| own.number).max();
+        let known = self.setups.iter().find(|own| own.target == *target);
+        known.map_or(highest.unwrap_or(0) + 1, |own| own.number)
+    }
+
+    pub(super) fn push_setup(&mut self, new: StartedSetup) {
+        self.setups
+            .retain(|own| own.target != new.target || own.place != new.place);
+        self.setups.push(new);
         if self.setups.len() > SETUPS_MAX {
             self.setups.remove(0);
         }
+    }
+
+    /// Whether the hook has judged one of its calls.
+    pub(super) fn is_hooked(&self) -> bool {
+        self.setups.iter().any(StartedSetup::is_of_hook)
     }
 
     /// What the label of an approval has in the place of the server's name.
@@ -375,16 +388,21 @@ pub(super) fn rule_file(home: &Path, folder: &str, label: &str) -> PathBuf {
 }
 
 /// Stores a client as the value of `--client`.
-mod client_word {
+pub(super) mod client_word {
     use super::App;
     use clap::ValueEnum as _;
     use serde::{Deserialize as _, Deserializer, Serializer, de::Error as _};
 
-    pub(super) fn serialize<S: Serializer>(app: &App, to: S) -> Result<S::Ok, S::Error> {
+    pub(in crate::protect) fn serialize<S: Serializer>(
+        app: &App,
+        to: S,
+    ) -> Result<S::Ok, S::Error> {
         to.serialize_str(app.to_possible_value().unwrap_or_default().get_name())
     }
 
-    pub(super) fn deserialize<'d, D: Deserializer<'d>>(from: D) -> Result<App, D::Error> {
+    pub(in crate::protect) fn deserialize<'d, D: Deserializer<'d>>(
+        from: D,
+    ) -> Result<App, D::Error> {
         App::from_str(&String::deserialize(from)?, false).map_err(D::Error::custom)
     }
 }

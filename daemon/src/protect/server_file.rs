@@ -139,6 +139,7 @@ pub(super) fn save(files: impl IntoIterator<Item = (PathBuf, String)>) -> anyhow
 impl ProtectedServer {
     /// Keeps other commands and dashboards from changing any server's file, until it is dropped.
     pub(super) fn lock_files(&self) -> anyhow::Result<File> {
+        super::release::note();
         let path = self.state().with_file_name("policies.lock");
         let file = make_private(&self.state()).and_then(|()| private().open(&path));
         file.and_then(wait_for_lock)

@@ -4,6 +4,8 @@ use super::{
     ServerRow, State, WrapChecks,
     discovery::{self, ClientFiles},
     entry,
+    guards::{ClientGuard, Hooks},
+    outdated_clients,
     program::Program,
     registry::Registry,
     remote, shown, undo,
@@ -28,15 +30,20 @@ use std::{
     path::Path,
 };
 
-pub(crate) const UNSEEN: &str = "Tollgate cannot see a client's own tools, an account's connectors and settings, \
-     or servers from a command line, a subagent or an editor's extension.";
-
 /// The servers that the clients start on this machine.
 #[derive(Debug, Default, Serialize)]
 pub(crate) struct Coverage {
+    pub clients: Vec<ClientGuard>,
     pub protected: Vec<ServerRow>,
+    /// Only the hook guards these.
+    pub hooked: Vec<ServerRow>,
     pub unprotected: Vec<ServerRow>,
     pub warnings: Vec<String>,
+    /// A sentence for each client that still runs an older Tollgate.
+    pub outdated: Vec<String>,
+    /// A sentence on what is not guarded even so.
+    #[serde(skip)]
+    pub unseen: &'static str,
 }
 
 /// Reads the user's files, and those of the present project and of all that have been protected.
@@ -49,18 +56,24 @@ pub(crate) fn coverage(checks: WrapChecks) -> anyhow::Result<Coverage> {
         rows.extend(survey.decide(file).into_iter().map(|decision| decision.row));
     }
     rows.extend(survey.others(&files));
+    rows.retain(|row| row.not_started.is_none());
+    for row in rows.iter_mut().filter(|row| row.state == State::New) {
+        row.leave(remedy_by_name(&row.file));
+    }
+    let hooks = Hooks::read();
+    hooks.cover(&mut rows, &files);
     let mut coverage = Coverage {
+        clients: hooks.guards(&rows, &files.folders),
         warnings: survey.warnings,
+        outdated: outdated_clients(),
+        unseen: hooks.unseen(),
         ..Coverage::default()
     };
-    for mut row in rows.into_iter().filter(|row| row.not_started.is_none()) {
-        if row.state == State::New {
-            row.leave(remedy_by_name(&row.file));
-        }
-        if row.state == State::Protected {
-            coverage.protected.push(row);
-        } else {
-            coverage.unprotected.push(row);
+    for row in rows {
+        match row.state {
+            State::Protected => coverage.protected.push(row),
+            State::Hooked => coverage.hooked.push(row),
+            State::New | State::NotProtected | State::Restored => coverage.unprotected.push(row),
         }
     }
     Ok(coverage)

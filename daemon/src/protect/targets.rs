@@ -3,9 +3,10 @@
 //! Every outlook and every change is about one of them. A start of one never changes another.
 
 use super::{
+    hook::HookedServer,
     located::{Candidates, LocatedEntry},
     registry::{Applicable, Membership, Registry},
-    server::{ProtectedServer, StartedSetup},
+    server::{ProtectedServer, StartPlace, StartedSetup},
     shown,
 };
 use crate::hash::fingerprint;
@@ -133,11 +134,42 @@ impl Registry {
                 all.extend(self.targets_of_entry(&entry, &found));
             }
         }
+        all.extend(self.hooked_targets(server));
         for target in &mut all {
             target
                 .rules
                 .servers
                 .sort_by_key(|own| own.label != server.label);
+        }
+        all
+    }
+
+    /// The targets under the hook, wherever it has judged the server and would do so again.
+    pub(super) fn hooked_targets(&mut self, server: &ProtectedServer) -> Vec<PresentTarget> {
+        let mut all = Vec::<PresentTarget>::new();
+        let hooked = server
+            .setups
+            .iter()
+            .filter_map(|own| HookedServer::of_setup(&server.name, own));
+        for hooked in hooked.filter(|own| !own.is_exempt() && !own.is_rewritten()) {
+            let (servers, setup) = self.hooked(&hooked);
+            let id = fingerprint(&format!("{:?}", setup.target));
+            let is_new = self.servers[servers[0]].label == server.label
+                && all.iter().all(|own| own.listed.id != id);
+            let Some(StartPlace { location, .. }) = setup.place.as_ref().filter(|_| is_new) else {
+                continue;
+            };
+            all.push(PresentTarget {
+                rules: self.applicable(&servers, Some(setup.target.entry.clone()), Some(&setup)),
+                listed: ListedTarget {
+                    id,
+                    key: fingerprint(&format!("{:?}", (location, &setup.target.values))),
+                    client: setup.client.clone(),
+                    project: location.project.as_deref().map(shown),
+                    file: shown(&location.file),
+                    is_outside: false,
+                },
+            });
         }
         all
     }

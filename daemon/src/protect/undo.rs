@@ -3,6 +3,7 @@
 
 use super::{
     Plan, Request, ServerRow, State, discovery, entry,
+    guards::Hooks,
     located::LocatedEntry,
     registry::Registry,
     remote,
@@ -15,7 +16,9 @@ use crate::{
         changes::{Access, Changes, ensure_replaceable},
         command_line::CommandLine,
         document::{Document, Entry, members},
-        edit, read,
+        edit,
+        hooks::HookClient,
+        read,
     },
     hash::fingerprint,
 };
@@ -39,7 +42,7 @@ pub(super) fn folder() -> anyhow::Result<PathBuf> {
     Ok(home()?.join(STATE_FOLDER).join("protect"))
 }
 
-fn keep(path: PathBuf, text: &str, changes: &mut Changes) {
+pub(super) fn keep(path: PathBuf, text: &str, changes: &mut Changes) {
     changes.folder(path.parent().unwrap_or(&path).to_owned(), 0o700);
     changes.file(path, text, Access::Private);
 }
@@ -104,6 +107,20 @@ pub(super) fn plan(args: &Request) -> anyhow::Result<Plan> {
             );
             plan.has_failed = true;
         }
+    }
+    // The hook is in the user's own settings, so it goes with her own files.
+    for client in HookClient::all().filter(|_| args.files.is_empty()) {
+        if let Err(why) = plan.remove_hook(client) {
+            let file = shown(&client.settings());
+            plan.fall_short(
+                args,
+                format!("the hook stays in {file}, so delete it by hand: {why:#}"),
+            );
+            plan.has_failed = true;
+        }
+    }
+    if !args.files.is_empty() && Hooks::read().is_any_installed() {
+        plan.remarks.push("the hook stays, and judges the calls of these servers: --undo without a file removes it".to_owned());
     }
     let servers = plan.registry.iter().flat_map(|own| &own.servers);
     let locations = servers.flat_map(ProtectedServer::present_locations);

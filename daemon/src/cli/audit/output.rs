@@ -256,6 +256,10 @@ impl Output {
             entry
                 .result
                 .filter(|result| result != "ok" && entry.decision.as_deref() == Some("allow"))
+                // A hook does not hear the answer to the question that its client asks.
+                .or(named("consent")
+                    .filter(|own| *own == "asked")
+                    .map(String::from))
                 .or(entry.decision)
                 .or(entry.outcome)
                 .unwrap_or(entry.event),

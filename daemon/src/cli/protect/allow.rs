@@ -1,13 +1,15 @@
 //! `tollgate protect --allow`, `--unmask` and `--revoke`.
 
-use super::confirm;
+use super::{confirm, warn_of_outdated};
 use crate::protect::{
     allow::{WantedException, revoke},
     shown,
 };
 use std::{path::PathBuf, process::ExitCode};
 
-const OTHER_OPTIONS: [&str; 6] = ["posture", "include", "undo", "yes", "dry_run", "json"];
+const OTHER_OPTIONS: [&str; 7] = [
+    "posture", "include", "hooks", "undo", "yes", "dry_run", "json",
+];
 
 #[derive(Debug, Default, clap::Args)]
 #[group(conflicts_with_all = OTHER_OPTIONS)]
@@ -53,6 +55,7 @@ pub(super) fn run(args: &ExceptionArgs, files: &[PathBuf]) -> anyhow::Result<Exi
             "These exceptions of {label} were removed: {}.",
             removed.join("; ")
         );
+        warn_of_outdated();
         return Ok(ExitCode::SUCCESS);
     }
     let wanted = WantedException {
@@ -77,5 +80,6 @@ pub(super) fn run(args: &ExceptionArgs, files: &[PathBuf]) -> anyhow::Result<Exi
         proposed.effect,
         shown(&file)
     );
+    warn_of_outdated();
     Ok(ExitCode::SUCCESS)
 }

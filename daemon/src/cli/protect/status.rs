@@ -2,31 +2,57 @@
 
 use crate::{
     cli::table::{plain, table},
-    protect::{UNSEEN, described, overview::Protection, shown},
+    protect::{Guarded, ServerRow, State, described, overview::Protection, shown},
 };
 use proto::{policy::outlook::ServerOutlook, printable};
 
 pub(in crate::cli) fn protection_text(status: &Protection) -> String {
-    let mut parts = vec![protected_text(status), unprotected_text(status)];
+    let clients = status.coverage.clients.iter();
+    let clients: String = clients.map(|own| plain(&own.to_string()) + "\n").collect();
+    let mut parts = vec![clients, protected_text(status), unprotected_text(status)];
+    parts.retain(|part| !part.is_empty());
     if !status.exceptions.is_empty() {
         parts.push(exceptions_text(status));
     } else if status.is_fine() {
         parts.push("There are no exceptions.\n".to_owned());
     }
     parts.extend(status.coverage.warnings.iter().map(|own| plain(own) + "\n"));
+    let outdated = status.coverage.outdated.iter();
+    parts.extend(outdated.map(|own| format!("warning: {}\n", plain(own))));
     let problems = status.problems.iter();
     parts.extend(problems.map(|why| format!("ERROR: {}\n", printable::lines(why))));
     parts.join("\n")
 }
 
 fn protected_text(status: &Protection) -> String {
-    if status.coverage.protected.is_empty() {
-        return "No server is protected.\n".to_owned();
+    let all: Vec<_> = status
+        .coverage
+        .protected
+        .iter()
+        .chain(&status.coverage.hooked)
+        .collect();
+    if all.is_empty() {
+        let is_hooked = status
+            .coverage
+            .clients
+            .iter()
+            .any(|own| own.guarded == Guarded::All);
+        return if is_hooked {
+            ""
+        } else {
+            "No server is protected.\n"
+        }
+        .to_owned();
     }
-    let rows = status.coverage.protected.iter().map(|row| {
+    let rows = all.iter().map(|row| {
+        let note = if row.state == State::Hooked {
+            " (by the hook)"
+        } else {
+            ""
+        };
         let project = row.project.as_deref().map_or("all".to_owned(), shown);
         [
-            row.title(),
+            row.title() + note,
             row.client.to_owned(),
             project,
             shown(&row.file),
@@ -43,13 +69,21 @@ fn protected_text(status: &Protection) -> String {
 }
 
 fn unprotected_text(status: &Protection) -> String {
-    let lines = status.coverage.unprotected.iter().map(|row| {
-        let place = shown(row.project.as_ref().unwrap_or(&row.file));
-        let why = row.why.as_deref().unwrap_or_default();
-        let line = format!("{} ({}, {place}): {why}", row.title(), row.client);
-        format!("Not protected: {}\n", plain(&line))
-    });
-    String::from_iter(lines) + UNSEEN + "\n"
+    let rows = status.coverage.unprotected.iter();
+    let lines: String = rows
+        .map(|row| plain(&unprotected_line(row)) + "\n")
+        .collect();
+    lines + status.coverage.unseen + "\n"
+}
+
+pub(super) fn unprotected_line(row: &ServerRow) -> String {
+    let place = shown(row.project.as_ref().unwrap_or(&row.file));
+    let why = row.why.as_deref().unwrap_or_default();
+    format!(
+        "Not protected: {} ({}, {place}): {why}",
+        row.title(),
+        row.client
+    )
 }
 
 fn exceptions_text(status: &Protection) -> String {

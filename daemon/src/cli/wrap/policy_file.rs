@@ -70,6 +70,7 @@ pub(super) fn start(args: &WrapArgs, path: &Path) -> anyhow::Result<PolicyInUse>
             .into_owned(),
         name_in_approvals: None,
         origin: None,
+        presence: None,
         // A named pipe can be read only once.
         later_policies: about.is_file().then_some(later_policies),
     })

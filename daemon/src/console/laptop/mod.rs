@@ -15,7 +15,7 @@ use super::{
     Failure, Visit,
     ui::{self, Tone, words},
 };
-use crate::admin::Unprotected;
+use crate::admin::{GuardedClient, Unprotected};
 use maud::{Markup, html};
 use proto::policy::outlook::{ListedTarget, Outcome, ServerOutlook};
 
@@ -76,6 +76,28 @@ fn target_name(target: &ListedTarget) -> Markup {
         (client_in(&target.client, target.project.as_deref()))
         @if target.is_outside { ", started outside it" }
     }
+}
+
+/// How much of each client is guarded.
+fn clients_card(clients: &[GuardedClient]) -> Markup {
+    let body = html! {
+        ul.items {
+            @for client in clients {
+                @let (tone, word) = if client.is_whole { (Tone::Good, "all guarded") } else { (Tone::Warn, "not all guarded") };
+                li {
+                    div {
+                        span.call { (client_in(client.client, client.project.as_deref())) }
+                        span.call.muted.small {
+                            (ui::text(&words::capital(&client.extent))) "."
+                            @if let Some(why) = &client.why { " " (ui::message(&words::capital(why))) "." }
+                        }
+                    }
+                    span.nowrap { (ui::state(tone, word)) }
+                }
+            }
+        }
+    };
+    html! { @if !clients.is_empty() { div #clients { (ui::card("Your clients", html! {}, body)) } } }
 }
 
 fn unprotected_card(unprotected: &Result<Unprotected, Failure>) -> Markup {

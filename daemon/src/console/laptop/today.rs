@@ -2,7 +2,7 @@
 //! protected.
 
 use super::{
-    client_in,
+    client_in, clients_card,
     day::{self, Agent, CallKind},
     unprotected_card,
 };
@@ -76,9 +76,16 @@ pub(in crate::console) async fn show(visit: Visit) -> Reply {
         .as_ref()
         .ok()
         .map(|found| count(found.servers.len() as u64));
+    let mut clients = unprotected.iter().flat_map(|found| &found.clients);
+    let unprotected_note = if clients.all(|own| own.is_whole) {
+        "of your clients' servers"
+    } else {
+        "of the servers that Tollgate can see"
+    };
     let link = |path: &str, name: &str| html! { a href=(visit.url(path)) { (name) } };
     let body = html! {
         @for health in health.iter().flat_map(|health| &health.servers) { (servers::changes::notice(&visit, health)) }
+        @for why in unprotected.iter().flat_map(|found| &found.outdated) { (ui::notice(Tone::Warn, html! { (ui::text(why)) "." })) }
         (ui::gaps(&found.unheard, &found.remarks))
         @if found.lines.len() >= LINES_MAX as usize || agents.len() > AGENTS_MAX {
             (ui::notice(Tone::Plain, html! { "This page has only the newest " (count(LINES_MAX.into())) " calls and " (AGENTS_MAX) " agents. " (link("activity", "All activity")) }))
@@ -87,7 +94,7 @@ pub(in crate::console) async fn show(visit: Visit) -> Reply {
             div { dt { "Calls" } dd { b { (count(all.len() as u64)) } "by " (words::counted(agents.len(), "agent")) } }
             div { dt { "Asked you" } dd { b { (count(asked.len() as u64)) } (answered("approved")) " approved, " (answered("refused")) " refused" } }
             div { dt { "Denied" } dd { b { (count(denied.len() as u64)) } "without a question" } }
-            div { dt { "Not protected" } dd { b { (words::or_dash(unprotected_count)) } a.plain href="#unprotected" { "of your clients' servers" } } }
+            div { dt { "Not protected" } dd { b { (words::or_dash(unprotected_count)) } a.plain href="#unprotected" { (unprotected_note) } } }
         }
         @if !waiting.as_ref().is_ok_and(|waiting| waiting.open == 0) {
             @let list = waiting.as_ref().map_or_else(Failure::part, |waiting| approvals::waiting_list(&visit, waiting));
@@ -102,6 +109,7 @@ pub(in crate::console) async fn show(visit: Visit) -> Reply {
                 (ui::card("Denied", link("activity?show=denied", "All denials"), list(&visit, &denied, "Nothing was denied today.")))
             }
         }
+        @if let Ok(found) = &unprotected { (clients_card(&found.clients)) }
         (unprotected_card(&unprotected))
     };
     let about = html! { "What your agents have done since midnight." };

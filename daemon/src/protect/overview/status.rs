@@ -38,7 +38,7 @@ impl Protection {
         let baseline = status.usable(file.text().and_then(|text| file.parse(&text)));
         status.posture = baseline.map(|baseline| baseline.posture.as_str());
         for (title, server) in ProtectedServer::titled()? {
-            let has_entry = server.present_locations().next().is_some();
+            let has_entry = server.is_hooked() || server.present_locations().next().is_some();
             if has_entry && status.usable(server.present_policy()).is_none() {
                 continue;
             }

@@ -4,6 +4,7 @@ use super::default_states;
 use crate::{
     bounds::Bounds,
     clock,
+    protect::running::Presence,
     state_file::StateFile,
     wrap::{self, PolicySource},
 };
@@ -26,6 +27,8 @@ pub(crate) struct PolicyInUse {
     /// The client and the project that records name.
     pub origin: Option<(String, String)>,
     pub later_policies: Option<PolicySource>,
+    /// It tells the hook of a protected `wrap` for as long as it is kept.
+    pub presence: Option<Presence>,
 }
 
 pub(crate) fn compile(text: &str, file: &str, baseline: &Baseline) -> anyhow::Result<Policy> {

@@ -1,10 +1,19 @@
 //! Follows the files from which the policy of a `wrap` is made.
 //!
 //! At the start all of them must be usable. Afterwards each file has its own last good text, so a
-//! slip in one neither lifts a rule nor keeps a change of another from acting.
+//! slip in one neither lifts a rule nor keeps a change of another from acting. Rules that may be
+//! those of a newer release are no slip: they deny everything until the client is restarted.
 
-use crate::wrap::PolicySource;
-use proto::policy::Policy;
+use super::policy::compile;
+use crate::{protect::release, wrap::PolicySource};
+use proto::{
+    doc,
+    policy::{Baseline, Policy},
+};
+use serde_json::json;
+
+const OUTDATED: &str = "The rules of this server cannot be read by the Tollgate that it was started with, \
+    and may need a newer one. Your user must restart this client";
 
 pub(crate) trait RuleFiles: 'static {
     /// Always reads the same files, in the same order.
@@ -18,7 +27,12 @@ pub(crate) fn follow(mut files: impl RuleFiles) -> anyhow::Result<(Policy, Polic
     let good: Vec<String> = files.read().into_iter().collect::<anyhow::Result<_>>()?;
     let policy = files.compile(&good)?;
     let seen = good.iter().cloned().map(Ok).collect();
-    let mut followed = FollowedFiles { files, good, seen };
+    let mut followed = FollowedFiles {
+        files,
+        good,
+        seen,
+        is_outdated: false,
+    };
     Ok((policy, Box::new(move || followed.changed_policy())))
 }
 
@@ -28,10 +42,33 @@ struct FollowedFiles<F> {
     good: Vec<String>,
     /// What the last reading gave, so that a fault is not reported at each message.
     seen: Vec<Result<String, String>>,
+    /// The policy in force denies everything.
+    is_outdated: bool,
 }
 
 impl<F: RuleFiles> FollowedFiles<F> {
     fn changed_policy(&mut self) -> Option<Policy> {
+        let adopted = self.adopt_changes();
+        let was_outdated = self.is_outdated;
+        let mut files = self.seen.iter().zip(&self.good);
+        self.is_outdated = files.any(|(seen, good)| {
+            seen.as_ref() != Ok(good)
+                && (release::is_superseded() || seen.as_deref().is_ok_and(has_newer_version))
+        });
+        match (was_outdated, self.is_outdated) {
+            (false, false) => adopted,
+            (false, true) => {
+                remark!(
+                    "tollgate: warning: the rules may need a newer Tollgate, so all is denied: restart this client"
+                );
+                denying_all()
+            }
+            (true, true) => None,
+            (true, false) => adopted.or_else(|| self.files.compile(&self.good).ok()),
+        }
+    }
+
+    fn adopt_changes(&mut self) -> Option<Policy> {
         let mut newest = None;
         for (at, read) in self.files.read().into_iter().enumerate() {
             let read = read.map_err(|error| format!("{error:#}"));
@@ -58,4 +95,24 @@ impl<F: RuleFiles> FollowedFiles<F> {
         self.good = texts;
         Ok(policy)
     }
+}
+
+/// Every dialect of policies has the version 1.
+fn has_newer_version(text: &str) -> bool {
+    let version = doc::parse(text)
+        .ok()
+        .and_then(|root| root.child("version")?.as_str()?.parse::<u32>().ok());
+    version.is_some_and(|number| number > 1)
+}
+
+fn denying_all() -> Option<Policy> {
+    let rule = json!({ "deny_if": [{ "conditions": [], "on_deny": OUTDATED }] });
+    let text = json!({
+        "version": "1",
+        "default": "allow",
+        "all_tools": rule,
+        "resources": { "default": "deny" },
+        "prompts": { "default": "deny" },
+    });
+    compile(&text.to_string(), "(outdated)", &Baseline::default()).ok()
 }

@@ -5,6 +5,7 @@ mod commands;
 mod dashboard;
 mod exceptions;
 mod files;
+mod hook;
 mod remote;
 pub mod repositories;
 mod running;

@@ -5,6 +5,7 @@
 //! `TOLLGATE_WEEK_SEEDS` is the number of seeds, `TOLLGATE_WEEK_FIRST` the first of them, and
 //! `TOLLGATE_TEST_BINARY` names another build of Tollgate.
 
+mod hooked;
 mod machine;
 mod model;
 mod steps;
@@ -43,11 +44,9 @@ const COPY: usize = PLACES.len();
 
 #[test]
 fn restrictions_stay_exceptions_keep_to_their_target_and_every_server_starts() {
-    let number = |name, default| std::env::var(name).map_or(default, |n| n.parse().unwrap());
-    let first: u64 = number("TOLLGATE_WEEK_FIRST", 0);
     let mut faults = Vec::new();
     let mut checked = BTreeSet::new();
-    for seed in first..first + number("TOLLGATE_WEEK_SEEDS", 3) {
+    for seed in seeds() {
         println!("seed {seed}");
         let week = generated(seed);
         for (step, _) in STEPS {
@@ -134,6 +133,12 @@ fn a_second_clone_does_not_stop_a_server_that_starts_outside_its_project() {
 #[test]
 fn a_folder_that_is_undone_and_moved_is_told_where_its_policy_is() {
     follow(&[Tighten, Undo, Move, Protect].map(|step| (step, SKETCH)));
+}
+
+fn seeds() -> std::ops::Range<u64> {
+    let number = |name, default| std::env::var(name).map_or(default, |n| n.parse().unwrap());
+    let first = number("TOLLGATE_WEEK_FIRST", 0);
+    first..first + number("TOLLGATE_WEEK_SEEDS", 3)
 }
 
 /// Takes these steps, each for the first server of a place.

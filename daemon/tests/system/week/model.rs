@@ -134,6 +134,11 @@ impl Model {
         self.hidden.insert((owner, entry.server, tool));
     }
 
+    /// The user's own restrictions cover every server of their name.
+    pub fn is_hidden_by_user(&self, server: usize, tool: &'static str) -> bool {
+        self.hidden.contains(&(Owner::User, server, tool))
+    }
+
     pub fn unhide(&mut self, entry: Entry, tool: &'static str) {
         let owner = self.places[entry.place].owner;
         self.hidden.remove(&(owner, entry.server, tool));
@@ -186,7 +191,7 @@ impl Model {
         let place = &self.places[entry.place];
         if WRITES.contains(&tool) {
             let hides = |place: &Place| self.hidden.contains(&(place.owner, entry.server, tool));
-            return if hides(place) {
+            return if hides(place) || self.is_hidden_by_user(entry.server, tool) {
                 Expectation::Restricted
             } else if !is_inside && self.places.iter().any(hides) {
                 Expectation::PerhapsRestricted

@@ -199,13 +199,23 @@ impl Week {
         self.start_inside(entry);
         let write = self.pick(&WRITES);
         let changes = if step == Step::DenyOnPage {
-            self.model.hide(entry, write);
+            // A page changes nothing for a tool that is denied already.
+            if !self.model.is_hidden_by_user(entry.server, write) {
+                self.model.hide(entry, write);
+            }
             vec![(write, "denied")]
         } else {
             let deletion = self.pick(&DELETIONS);
-            self.model.unhide(entry, write);
             self.model.except(entry, deletion);
-            vec![(write, "passes"), (deletion, "passes")]
+            let mut changes = vec![(deletion, "passes")];
+            // A project's page cannot lift what the user has denied for every server of that name.
+            if self.model.places[entry.place].owner == Owner::User
+                || !self.model.is_hidden_by_user(entry.server, write)
+            {
+                self.model.unhide(entry, write);
+                changes.insert(0, (write, "passes"));
+            }
+            changes
         };
         let label = self
             .own

@@ -9,6 +9,7 @@ pub mod durable;
 pub mod files;
 pub mod held_calls;
 pub mod held_ways;
+pub mod hooks;
 pub mod idle;
 pub mod import;
 pub mod merged;

@@ -1,0 +1,247 @@
+//! The clients that report their calls to a hook, and Tollgate's hook in the text of their settings.
+
+use super::{clients::App, places};
+use crate::sys::programs::shell_word;
+use anyhow::{Context as _, ensure};
+use serde_json::{Value, json};
+use std::{
+    path::{Path, PathBuf},
+    time::Duration,
+};
+
+/// How long a client waits for the hook. Afterwards some clients run the call.
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(120);
+/// What the names of all MCP tools begin with.
+pub(crate) const TOOL_PREFIX: &str = "mcp__";
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+pub(crate) enum Phase {
+    /// The call has not run yet
+    Before,
+    /// The call has ended
+    After,
+}
+
+/// A client that can be made to deny a call when its hook fails.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+pub(crate) enum HookClient {
+    ClaudeCode,
+    Codex,
+}
+
+impl HookClient {
+    /// The installed command needs the shell of Unix, which Windows lacks as it lacks the gateway.
+    pub(crate) fn all() -> impl Iterator<Item = Self> {
+        [Self::ClaudeCode, Self::Codex]
+            .into_iter()
+            .filter(|_| crate::sys::HAS_GATEWAY)
+    }
+
+    pub(crate) fn of(app: App) -> Option<Self> {
+        Self::all().find(|own| own.app() == app.host())
+    }
+
+    pub(crate) fn app(self) -> App {
+        match self {
+            Self::ClaudeCode => App::ClaudeCode,
+            Self::Codex => App::Codex,
+        }
+    }
+
+    pub(crate) fn name(self) -> &'static str {
+        self.app().client().name
+    }
+
+    /// The user's own file of hooks, which counts in every project.
+    pub(crate) fn settings(self) -> PathBuf {
+        let pattern = match self {
+            Self::ClaudeCode => ".claude/settings.json",
+            Self::Codex => ".codex/hooks.json",
+        };
+        places::in_home(pattern).pop().unwrap_or_default()
+    }
+
+    /// Whether the user has this client: its folder of settings, its file of servers or its program.
+    pub(crate) fn is_present(self) -> bool {
+        let program = match self {
+            Self::ClaudeCode => "claude",
+            Self::Codex => "codex",
+        };
+        let folders = std::env::var_os("PATH").unwrap_or_default();
+        self.settings().parent().is_some_and(Path::is_dir)
+            || super::origin::user_files(self.app())
+                .iter()
+                .any(|own| own.is_file())
+            || crate::sys::programs::find(program.as_ref(), &folders).is_some()
+    }
+
+    pub(super) fn events(self) -> &'static [(&'static str, Phase)] {
+        match self {
+            Self::ClaudeCode => &[
+                ("PreToolUse", Phase::Before),
+                ("PostToolUse", Phase::After),
+                ("PostToolUseFailure", Phase::After),
+            ],
+            Self::Codex => &[("PreToolUse", Phase::Before), ("PostToolUse", Phase::After)],
+        }
+    }
+
+    /// The item of an event's list that runs `program`. A program that is gone cannot explain
+    /// itself, so the shell does. Exit status 2 denies the call even where `onFailure` is not known.
+    pub(super) fn group(self, phase: Phase, program: &str) -> Value {
+        let client = match self {
+            Self::ClaudeCode => "claude-code",
+            Self::Codex => "codex",
+        };
+        let word = match phase {
+            Phase::Before => "before",
+            Phase::After => "after",
+        };
+        let advice = format!(
+            "Tollgate is gone or too old, so MCP calls are denied. Install it and run tollgate protect, \
+             or delete the hooks that run tollgate from {}",
+            self.settings().display()
+        );
+        let command = format!(
+            "{} hook --client {client} {word} || sh -c 'echo \"$0\" >&2; exit 2' {}",
+            shell_word(program),
+            shell_word(&advice)
+        );
+        let mut handler = json!({
+            "type": "command",
+            "command": command,
+            "timeout": TIMEOUT.as_secs(),
+            "onFailure": "block",
+        });
+        if phase == Phase::Before {
+            handler["statusMessage"] =
+                "Tollgate judges this call. If it waits, run: tollgate dashboard".into();
+        }
+        json!({ "matcher": format!("{TOOL_PREFIX}.*"), "hooks": [handler] })
+    }
+
+    /// The settings with the hook. An earlier one keeps its place, because Codex remembers each
+    /// review by the place of its hook.
+    pub(crate) fn with_hook(self, mut settings: Value, program: &str) -> anyhow::Result<Value> {
+        let hooks = &mut settings["hooks"];
+        ensure!(
+            hooks.is_object() || hooks.is_null(),
+            "its `hooks` is no object"
+        );
+        for &(event, phase) in self.events() {
+            if hooks[event].is_null() {
+                hooks[event] = json!([]);
+            }
+            let groups = hooks[event].as_array_mut();
+            let groups = groups.with_context(|| format!("its `{event}` is no list"))?;
+            let place = groups.iter().position(|group| program_of(group).is_some());
+            remove_from(groups);
+            groups.insert(place.unwrap_or(groups.len()), self.group(phase, program));
+        }
+        Ok(settings)
+    }
+}
+
+/// Reads a file of settings as its client does, so comments are a mistake.
+pub(crate) fn parse(text: &str) -> anyhow::Result<Value> {
+    let text = text.trim_start_matches('\u{feff}').trim();
+    if text.is_empty() {
+        return Ok(json!({}));
+    }
+    let settings: Value = serde_json::from_str(text).context("it is not JSON")?;
+    ensure!(settings.is_object(), "it is no JSON object");
+    Ok(settings)
+}
+
+/// The settings without Tollgate's hook, and without the lists that are empty then.
+pub(crate) fn without_hook(mut settings: Value) -> Value {
+    if let Some(events) = settings.get_mut("hooks").and_then(Value::as_object_mut) {
+        events
+            .values_mut()
+            .filter_map(Value::as_array_mut)
+            .for_each(remove_from);
+        events.retain(|_, groups| *groups != json!([]));
+    }
+    if let Some(all) = settings.as_object_mut() {
+        all.retain(|key, value| key != "hooks" || *value != json!({}));
+    }
+    settings
+}
+
+/// The program of Tollgate's hook, if these settings have one.
+pub(crate) fn installed_program(settings: &Value) -> Option<String> {
+    let lists = settings["hooks"]
+        .as_object()?
+        .values()
+        .filter_map(Value::as_array);
+    lists.flatten().find_map(program_of)
+}
+
+fn program_of(group: &Value) -> Option<String> {
+    group["hooks"]
+        .as_array()?
+        .iter()
+        .find_map(program_of_handler)
+}
+
+fn program_of_handler(handler: &Value) -> Option<String> {
+    let words = shlex::split(handler["command"].as_str()?)?;
+    let [program, command, option, ..] = &words[..] else {
+        return None;
+    };
+    let is_tollgate = Path::new(program)
+        .file_name()?
+        .to_str()?
+        .starts_with("tollgate");
+    (is_tollgate && command == "hook" && option == "--client").then(|| program.clone())
+}
+
+/// The user's own handlers stay, also those that she has added to Tollgate's group.
+fn remove_from(groups: &mut Vec<Value>) {
+    groups.retain_mut(|group| {
+        let is_affected = program_of(group).is_some();
+        let Some(handlers) = group.get_mut("hooks").and_then(Value::as_array_mut) else {
+            return true;
+        };
+        handlers.retain(|handler| program_of_handler(handler).is_none());
+        !is_affected || !handlers.is_empty()
+    });
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_hook_keeps_its_place_among_the_users_own_and_leaves_no_trace() {
+        let own =
+            json!({ "matcher": "Bash", "hooks": [{ "type": "command", "command": "lint it's" }] });
+        let before = json!({ "model": "m", "hooks": { "PreToolUse": [own] } });
+        let client = HookClient::Codex;
+        let mut first = client.with_hook(before, "/my tools/tollgate").unwrap();
+        assert_eq!(installed_program(&first).unwrap(), "/my tools/tollgate");
+        first["hooks"]["PreToolUse"]
+            .as_array_mut()
+            .unwrap()
+            .push(own.clone());
+
+        let moved = client.with_hook(first, "/bin/tollgate").unwrap();
+        let group = client.group(Phase::Before, "/bin/tollgate");
+        assert_eq!(moved["hooks"]["PreToolUse"], json!([own, group, own]));
+        let after = json!({ "model": "m", "hooks": { "PreToolUse": [own, own] } });
+        assert_eq!(without_hook(moved), after);
+    }
+
+    #[test]
+    fn settings_of_another_shape_are_refused() {
+        for text in [
+            "[]",
+            "{} // mine",
+            r#"{"hooks":[]}"#,
+            r#"{"hooks":{"PreToolUse":{}}}"#,
+        ] {
+            let changed = parse(text).and_then(|own| HookClient::Codex.with_hook(own, "tollgate"));
+            assert!(changed.is_err(), "{text}");
+        }
+    }
+}

@@ -1,0 +1,159 @@
+//! `tollgate hook`: judges the MCP calls of a client whose servers were not started through `wrap`
+//! (docs/src/hook.md).
+//!
+//! `report` reads what the client says, and `names` undoes its spelling. `proof` finds out whether a
+//! `wrap` will judge the call. Otherwise `server` finds the rules, the gateway of `wrap` decides by
+//! them, and `answer` tells the client.
+
+mod answer;
+mod names;
+mod proof;
+mod report;
+mod server;
+
+pub(crate) use answer::refusal;
+pub(crate) use report::INPUT_BYTES_MAX;
+pub(super) use server::{HookedServer, has_own_rules};
+
+use super::{
+    registry::{Applicable, Registry},
+    release,
+    rules::CompiledRules,
+};
+use crate::{
+    audit::DirectoryTrail,
+    client_files::hooks::{HookClient, Phase},
+    pins::PinStore,
+    view::{PinMode, ServerRules},
+    wrap::{
+        RuleSetup, Setup,
+        hook::{Judgement, ReportedCall, judge, screen},
+    },
+};
+use anyhow::Context as _;
+use report::Report;
+use serde_json::{Map, Value, json};
+use std::time::Duration;
+
+const NAME_ONLY: &str = "tollgate/name-only";
+/// The name of the pins that have the tools which the hook has been told of.
+pub(super) const PINS: &str = "hook";
+
+/// What to print for a client's message. `None`: Tollgate has no objection.
+pub(crate) fn answer(
+    client: HookClient,
+    phase: Phase,
+    input: &[u8],
+    hold: Duration,
+) -> anyhow::Result<Option<Value>> {
+    let Some(report) = Report::read(client, input)? else {
+        return Ok(None);
+    };
+    if proof::is_judged_by_wrap(&report) {
+        return Ok(None);
+    }
+    let (server, tool) = HookedServer::of_call(&report)?;
+    if server.is_exempt() {
+        return Ok(None);
+    }
+    let mut rules = Registry::load()?.update(|registry| registry.note_hooked(&server));
+    let compiled = compile(&mut rules)?;
+    let tool = names::of_tool(client, &tool, &compiled.sources)?;
+    let state = rules.servers[0].state();
+    match phase {
+        Phase::Before => {
+            let call = ReportedCall {
+                id: report.id.clone(),
+                tool: &tool,
+                arguments: report.arguments,
+                definition: definition(&tool, report.arguments.get()),
+                can_ask: report.can_ask,
+            };
+            let judgement = judge(&call, setup(&report, &rules, compiled, hold)?)?;
+            if matches!(judgement, Judgement::Deny(_)) {
+                let _ = report.id.end(&state);
+            }
+            Ok(answer::before(judgement))
+        }
+        Phase::After => {
+            // The call's places are given back later anyway, and its result must still be masked.
+            let _ = report.id.end(&state);
+            let Some(result) = report.result() else {
+                return Ok(None);
+            };
+            let screened = screen(&compiled.policy, &tool, &result)?;
+            Ok(screened.map(|result| answer::replacing(client, &result)))
+        }
+    }
+}
+
+/// A hook has no last good rules, since each is a new process.
+fn compile(rules: &mut Applicable) -> anyhow::Result<CompiledRules> {
+    let compiled = rules.texts().and_then(|texts| rules.compiled(&texts));
+    if compiled.is_err() && release::is_superseded() {
+        return compiled.context(
+            "its rules may need the newer Tollgate that has run here: run `tollgate protect --hooks` with that, and restart this client",
+        );
+    }
+    compiled
+}
+
+/// All that is known of a tool: its name, and the names and types of this call's arguments.
+fn definition(tool: &str, arguments: &str) -> Value {
+    let arguments = proto::scan::Object::read(arguments.as_bytes()).unwrap_or_default();
+    let mut properties = Map::new();
+    for (name, json) in arguments.members() {
+        let kind = match json.first() {
+            Some(b'"') => "string",
+            Some(b'{') => "object",
+            Some(b'[') => "array",
+            Some(b't' | b'f') => "boolean",
+            Some(b'n') | None => "null",
+            Some(_) => "number",
+        };
+        properties.insert(name.to_owned(), json!({ "type": kind }));
+    }
+    json!({
+        "name": tool,
+        "inputSchema": { "type": "object", "properties": properties },
+        "_meta": { NAME_ONLY: true },
+    })
+}
+
+/// The state of the server is that of its `wrap`, if it ever has one.
+fn setup(
+    report: &Report<'_>,
+    rules: &Applicable,
+    compiled: CompiledRules,
+    hold: Duration,
+) -> anyhow::Result<Setup> {
+    let server = &rules.servers[0];
+    let started = rules.setup.as_ref().context("the server is not listed")?;
+    let state = server.state();
+    let client = report.client.name();
+    let project = report.folder.display().to_string();
+    let mut trail = DirectoryTrail::open(&state, &server.name, &compiled.policy.limits)
+        .with_context(|| format!("it cannot be recorded in {}", state.display()))?;
+    trail.verb = "hook";
+    trail.origin = Some((client.to_owned(), project.clone()));
+    Ok(Setup {
+        policy: compiled.policy,
+        extra_methods: Some(Vec::new()),
+        trail: Some(trail),
+        hold,
+        // An approval must cover the repeated call, which another process judges.
+        server_identity: format!("{:?} {project}", started.target),
+        server_label: format!("{} of {client} in {project}", server.name_with(started)),
+        rules: Some(RuleSetup {
+            server: ServerRules {
+                pin: PinMode::Off,
+                ..ServerRules::default()
+            },
+            pins: PinStore::by_fingerprint(&state, PINS, &server.name),
+            shared_directory: super::wraps::default_states(),
+            later_policies: None,
+            is_protected: true,
+        }),
+        state_directory: state,
+    })
+}

@@ -1,0 +1,73 @@
+//! What the hook prints. It never says "allow", which would skip the client's own question.
+
+use crate::{
+    client_files::hooks::{HookClient, Phase},
+    wrap::hook::Judgement,
+};
+use proto::printable;
+use serde_json::{Value, json};
+
+/// Codex takes a replaced result for a failure, and its agent might repeat the call.
+const HAS_RUN: &str = "The call has run. Tollgate has masked or cut its result, which follows.";
+
+pub(super) fn before(judgement: Judgement) -> Option<Value> {
+    match judgement {
+        Judgement::Pass => None,
+        Judgement::Ask(question) => Some(decision("ask", &question)),
+        Judgement::Deny(why) => Some(decision("deny", &why)),
+    }
+}
+
+fn decision(word: &str, reason: &str) -> Value {
+    json!({ "hookSpecificOutput": {
+        "hookEventName": "PreToolUse",
+        "permissionDecision": word,
+        "permissionDecisionReason": printable::lines(reason),
+    } })
+}
+
+/// Gives the agent this result in the place of its server's.
+pub(super) fn replacing(client: HookClient, result: &Value) -> Value {
+    match client {
+        HookClient::ClaudeCode => json!({ "hookSpecificOutput": {
+            "hookEventName": "PostToolUse",
+            "updatedToolOutput": result["content"],
+        } }),
+        HookClient::Codex => {
+            let blocks = result["content"].as_array().into_iter().flatten();
+            let texts =
+                blocks.filter_map(|own| own["text"].as_str().or(own["resource"]["text"].as_str()));
+            let mut parts: Vec<_> = texts.map(str::to_owned).collect();
+            parts.extend(
+                result
+                    .get("structuredContent")
+                    .filter(|own| !own.is_null())
+                    .map(Value::to_string),
+            );
+            if result["isError"] != true {
+                parts.insert(0, HAS_RUN.to_owned());
+            }
+            json!({ "decision": "block", "reason": parts.join("\n") })
+        }
+    }
+}
+
+/// Denies a call that could not be judged, or withholds a result that could not be searched.
+pub(crate) fn refusal(client: HookClient, phase: Phase, why: &str) -> Value {
+    let why = proto::grant::without_tokens(why);
+    match phase {
+        Phase::Before => decision(
+            "deny",
+            &format!("Tollgate cannot judge this call, so it is denied: {why}"),
+        ),
+        Phase::After => {
+            let text = format!(
+                "The call has run, but Tollgate cannot search its result, and withholds it: {why}"
+            );
+            replacing(
+                client,
+                &json!({ "content": [{ "type": "text", "text": text }], "isError": true }),
+            )
+        }
+    }
+}

@@ -1,0 +1,156 @@
+//! What a client tells its hook about a call.
+
+use crate::{
+    client_files::hooks::{HookClient, TOOL_PREFIX},
+    limiter::ReportedCallId,
+    protect::repository::real_path,
+};
+use anyhow::{Context as _, ensure};
+use serde::{Deserialize, de::IgnoredAny};
+use serde_json::value::RawValue;
+use std::{env, path::PathBuf};
+
+/// Longest message of a client, bytes. It is that of a message under `wrap`.
+pub(crate) const INPUT_BYTES_MAX: usize = 64 << 20;
+/// Longest name or id in it, bytes.
+const NAME_BYTES_MAX: usize = 512;
+/// The permission modes in which Claude Code has been seen to put a hook's question to its user.
+const ASKING_MODES: [&str; 6] = [
+    "default",
+    "acceptEdits",
+    "plan",
+    "auto",
+    "dontAsk",
+    "bypassPermissions",
+];
+
+#[derive(Deserialize)]
+struct Input<'a> {
+    /// Cursor runs the hooks in Claude Code's settings too, and only it sends this.
+    cursor_version: Option<IgnoredAny>,
+    tool_name: Option<String>,
+    #[serde(borrow)]
+    tool_input: Option<&'a RawValue>,
+    #[serde(borrow)]
+    tool_response: Option<&'a RawValue>,
+    mcp_server: Option<NamedSource>,
+    session_id: Option<String>,
+    turn_id: Option<String>,
+    prompt_id: Option<String>,
+    tool_use_id: Option<String>,
+    cwd: Option<PathBuf>,
+    permission_mode: Option<String>,
+}
+
+/// Claude Code names the server as its user has written it, and says where it comes from.
+#[derive(Deserialize)]
+pub(super) struct NamedSource {
+    pub name: String,
+    pub source: String,
+}
+
+pub(super) struct Report<'a> {
+    pub client: HookClient,
+    /// The server's and the tool's name in one, as the client spells them, without the prefix.
+    pub name: String,
+    pub server: Option<NamedSource>,
+    pub arguments: &'a RawValue,
+    response: Option<&'a RawValue>,
+    pub id: ReportedCallId,
+    /// The folder in which the client has looked for its servers.
+    pub folder: PathBuf,
+    pub can_ask: bool,
+}
+
+impl NamedSource {
+    /// Whether it is an entry in a file of the user or of a project.
+    pub(super) fn is_entry(&self) -> bool {
+        ["user", "project", "local"].contains(&&*self.source)
+    }
+}
+
+impl<'a> Report<'a> {
+    /// `None`: it is about a tool of the client itself, or comes from another client.
+    pub(super) fn read(client: HookClient, input: &'a [u8]) -> anyhow::Result<Option<Self>> {
+        ensure!(
+            input.len() <= INPUT_BYTES_MAX,
+            "the client's message has more than {INPUT_BYTES_MAX} bytes"
+        );
+        // The library's message could quote an argument or a result.
+        let input: Input<'_> = serde_json::from_slice(input).map_err(|error| {
+            anyhow::anyhow!(
+                "the client's message is not the JSON of a hook (line {}, column {})",
+                error.line(),
+                error.column()
+            )
+        })?;
+        if input.cursor_version.is_some() {
+            return Ok(None);
+        }
+        let name = input
+            .tool_name
+            .context("the client's message has no `tool_name`")?;
+        let Some(name) = name.strip_prefix(TOOL_PREFIX) else {
+            ensure!(
+                input.mcp_server.is_none(),
+                "the name of its tool does not begin with `{TOOL_PREFIX}`"
+            );
+            return Ok(None);
+        };
+        let id = ReportedCallId {
+            session: input
+                .session_id
+                .context("the client's message has no `session_id`")?,
+            turn: input.turn_id.or(input.prompt_id).unwrap_or_default(),
+            call: input
+                .tool_use_id
+                .context("the client's message has no `tool_use_id`")?,
+        };
+        let server = input
+            .mcp_server
+            .iter()
+            .flat_map(|own| [&*own.name, &own.source]);
+        ensure!(
+            server
+                .chain([name, &id.session, &id.turn, &id.call])
+                .all(|text| text.len() <= NAME_BYTES_MAX),
+            "a name or an id in the client's message has more than {NAME_BYTES_MAX} bytes"
+        );
+        let variable = |name| {
+            env::var_os(name).filter(|own| client == HookClient::ClaudeCode && !own.is_empty())
+        };
+        // Claude Code's `cwd` follows its shell.
+        let folder = variable("CLAUDE_PROJECT_DIR")
+            .map(PathBuf::from)
+            .or(input.cwd);
+        let folder = folder.filter(|own| own.is_absolute());
+        let is_attended = variable("CLAUDE_CODE_SESSION_ATTENDED").is_some_and(|own| own == "1");
+        Ok(Some(Self {
+            client,
+            name: name.to_owned(),
+            server: input.mcp_server,
+            arguments: input
+                .tool_input
+                .map_or_else(|| serde_json::from_str("{}"), Ok)?,
+            response: input.tool_response,
+            id,
+            folder: real_path(&folder.context("the client's message has no absolute `cwd`")?),
+            can_ask: is_attended
+                && input
+                    .permission_mode
+                    .is_some_and(|own| ASKING_MODES.contains(&&*own)),
+        }))
+    }
+
+    /// The JSON of the call's result in the form of MCP. Claude Code reports only the content, or
+    /// the text of structured content. `None`: the call has failed.
+    pub(super) fn result(&self) -> Option<String> {
+        let json = self.response?.get();
+        Some(match json.as_bytes().first() {
+            Some(b'[') => format!(r#"{{"content":{json}}}"#),
+            Some(b'"') => format!(r#"{{"content":[{{"type":"text","text":{json}}}]}}"#),
+            Some(b'{') if self.client == HookClient::Codex => json.to_owned(),
+            _ => serde_json::json!({ "content": [{ "type": "text", "text": json }] }).to_string(),
+        })
+    }
+}

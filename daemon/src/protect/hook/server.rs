@@ -1,0 +1,279 @@
+//! The server that a reported call names, and whose rules apply to it.
+//!
+//! Its restrictions are those of every server of its name, in the user's own rules and in the
+//! project's. Its exceptions hold for one client, and for the entries of that name as they are.
+
+use super::{names, report::Report};
+use crate::{
+    client_files::{
+        app::{self, TRANSPORT_KEYS},
+        hooks::HookClient,
+    },
+    protect::{
+        discovery, entry,
+        located::LocatedEntry,
+        registry::{Applicable, Registry},
+        repository::{Project, real_path},
+        server::{EntryLocation, ProtectedServer, StartPlace, StartedSetup, Target},
+    },
+};
+use anyhow::{Context as _, ensure};
+use serde_json::json;
+use std::path::{Path, PathBuf};
+
+/// What [`Target::values`] begins with under the hook, which sees no values.
+const VALUES: &str = "hook";
+/// Codex replaces the end of a name by a hash, so that it has at most this many bytes.
+const CODEX_NAME_BYTES: usize = 128 - crate::client_files::hooks::TOOL_PREFIX.len();
+
+pub(in crate::protect) struct HookedServer {
+    client: HookClient,
+    name: String,
+    /// What the client has said of a server that is no entry of a file, such as a plugin's.
+    source: Option<String>,
+    folder: PathBuf,
+    /// The entries of this name that count in the folder, the nearest first.
+    entries: Vec<LocatedEntry>,
+    has_unreadable_file: bool,
+}
+
+impl HookedServer {
+    /// Also returns the call's tool, as the client spells it.
+    pub(super) fn of_call(report: &Report<'_>) -> anyhow::Result<(Self, String)> {
+        let client = report.client;
+        ensure!(
+            client != HookClient::Codex || report.name.len() < CODEX_NAME_BYTES,
+            "Codex has shortened the name of its tool, so no rule can be found for it: start its server through `tollgate wrap`"
+        );
+        let unreadable = "the name of its tool has no server in it";
+        if let Some(named) = &report.server {
+            let (_, tool) = names::split(client, &report.name, [&*named.name].into_iter())
+                .context(unreadable)?;
+            let source = (!named.is_entry()).then(|| format!("{} {}", named.source, named.name));
+            // A plugin's server is called `plugin:PLUGIN:SERVER`, and other clients know only the last part.
+            let of_plugin = named
+                .name
+                .splitn(3, ':')
+                .nth(2)
+                .filter(|_| named.source == "plugin");
+            let server = Self::find(
+                client,
+                of_plugin.unwrap_or(&named.name),
+                source,
+                &report.folder,
+            );
+            return Ok((server, tool.to_owned()));
+        }
+        let files = discovery::of_client(client.app(), &report.folder);
+        let listed = ProtectedServer::all().unwrap_or_default();
+        let written = files
+            .documents
+            .iter()
+            .flat_map(|file| &file.entries)
+            .map(|own| &*own.name);
+        let known = written.chain(listed.iter().map(|own| &*own.name));
+        let (name, tool) = names::split(client, &report.name, known).context(unreadable)?;
+        Ok((
+            Self::among(&files, client, name, &report.folder),
+            tool.to_owned(),
+        ))
+    }
+
+    pub(in crate::protect) fn find(
+        client: HookClient,
+        name: &str,
+        source: Option<String>,
+        folder: &Path,
+    ) -> Self {
+        let files = if source.is_none() {
+            discovery::of_client(client.app(), folder)
+        } else {
+            discovery::ClientFiles::default()
+        };
+        Self {
+            source,
+            ..Self::among(&files, client, name, folder)
+        }
+    }
+
+    /// The server of a setup that the hook has noted, as its entries are now.
+    pub(in crate::protect) fn of_setup(name: &str, setup: &StartedSetup) -> Option<Self> {
+        let source = setup.target.values.strip_prefix(VALUES)?.strip_prefix(' ');
+        let place = setup.place.as_ref().filter(|own| own.folder.exists())?;
+        let client = HookClient::of(place.location.client)?;
+        Some(Self::find(
+            client,
+            name,
+            source.map(str::to_owned),
+            &place.folder,
+        ))
+    }
+
+    fn among(
+        files: &discovery::ClientFiles,
+        client: HookClient,
+        name: &str,
+        folder: &Path,
+    ) -> Self {
+        // Claude Code keeps a repository's personal entries under the path of its main worktree.
+        let places = [folder.to_owned(), Project::at(folder).folder_in_clone];
+        let counts_here =
+            |project: &Path| places.iter().any(|own| own.starts_with(real_path(project)));
+        let mut entries = Vec::new();
+        for file in &files.documents {
+            let named = file.entries.iter().filter(|own| own.name == name);
+            let near = named.filter(|own| file.project(own).is_none_or(counts_here));
+            entries.extend(near.filter_map(|own| LocatedEntry::as_written(file, own)));
+        }
+        entries.sort_by_key(|own| own.project.is_none());
+        Self {
+            client,
+            name: name.to_owned(),
+            source: None,
+            folder: folder.to_owned(),
+            entries,
+            has_unreadable_file: !files.unreadable.is_empty(),
+        }
+    }
+
+    /// Whether a gateway or a `wrap` of the user's own making has rules for it, whichever entry wins.
+    pub(in crate::protect) fn is_exempt(&self) -> bool {
+        self.are_all_entries(|own| has_own_rules(&own.value))
+    }
+
+    /// Whether its next start will be through `wrap`, whichever entry wins.
+    pub(in crate::protect) fn is_rewritten(&self) -> bool {
+        self.are_all_entries(|own| entry::identity_in(&own.value).is_some())
+    }
+
+    pub(super) fn has_only_entry(&self, id: &str) -> bool {
+        self.is_rewritten() && self.are_all_entries(|own| own.identity.id == id)
+    }
+
+    /// An entry that only adds settings to another, as Codex allows, does not count.
+    fn are_all_entries(&self, condition: impl Fn(&LocatedEntry) -> bool) -> bool {
+        let says_where =
+            |own: &&LocatedEntry| TRANSPORT_KEYS.iter().any(|key| !own.value[key].is_null());
+        let mut entries = self.entries.iter().filter(says_where).peekable();
+        !self.has_unreadable_file && entries.peek().is_some() && entries.all(condition)
+    }
+
+    /// Where it has no entry, it counts in every project.
+    fn place(&self, home: &Path) -> StartPlace {
+        let location = self.entries.first().map(|own| own.location.clone());
+        let location = location.unwrap_or_else(|| EntryLocation {
+            file: self.client.settings(),
+            client: self.client.app(),
+            project: None,
+        });
+        let folder = location.project.as_ref().map_or(home, |own| {
+            if self.folder.starts_with(own) {
+                own
+            } else {
+                &self.folder
+            }
+        });
+        StartPlace {
+            folder: folder.to_owned(),
+            location,
+        }
+    }
+}
+
+/// Whether an entry leads to a gateway, or has a `wrap` that its user has written.
+pub(in crate::protect) fn has_own_rules(value: &serde_json::Value) -> bool {
+    app::is_imported(value)
+        && !app::connects_elsewhere(value)
+        && entry::identity_in(value).is_none()
+}
+
+impl StartedSetup {
+    pub(in crate::protect) fn is_of_hook(&self) -> bool {
+        self.target.values.starts_with(VALUES)
+    }
+
+    /// Whether the hook has found no entry for its server, so that only a name tells it from others.
+    pub(in crate::protect) fn follows_only_name(&self) -> bool {
+        let location = self.place.as_ref().map(|own| &own.location);
+        self.is_of_hook()
+            && location
+                .is_some_and(|own| HookClient::all().any(|client| client.settings() == own.file))
+    }
+}
+
+impl Registry {
+    /// The rules of a server under the hook, and its setup, which may not be noted yet.
+    pub(in crate::protect) fn hooked(
+        &mut self,
+        server: &HookedServer,
+    ) -> (Vec<usize>, StartedSetup) {
+        let app = server.client.app();
+        let mut all = Vec::new();
+        let mut hashes = Vec::new();
+        for entry in &server.entries {
+            let found = self.join(entry);
+            all.extend(found.all());
+            hashes.push(json!([found.entry_hash, entry.transport()]));
+        }
+        if all.is_empty() {
+            all = self
+                .join(&LocatedEntry::unwritten(app, &server.name, None))
+                .all();
+        }
+        // The client may have started it from an entry that is gone, or spelled in another way.
+        let spelled = names::spelled(server.client, &server.name);
+        let listed = self.servers.iter().map(|own| own.name.clone());
+        let mut alike: Vec<_> = listed
+            .filter(|own| names::spelled(server.client, own) == spelled)
+            .collect();
+        alike.dedup();
+        for name in alike {
+            all.extend(self.restricting(&LocatedEntry::unwritten(
+                app,
+                &name,
+                Some(&server.folder),
+            )));
+        }
+        let mut seen = std::collections::HashSet::new();
+        all.retain(|at| seen.insert(*at));
+        let own = &self.servers[all[0]];
+        let target = Target {
+            entry: self.hash(&json!([
+                VALUES,
+                server.client.name(),
+                server.source,
+                hashes,
+                server.has_unreadable_file
+            ])),
+            values: server
+                .source
+                .as_ref()
+                .map_or(VALUES.to_owned(), |source| format!("{VALUES} {source}")),
+            folder: None,
+        };
+        let setup = StartedSetup {
+            number: own.number_of(&target),
+            target,
+            client: server.client.name().to_owned(),
+            project: server
+                .entries
+                .first()
+                .and_then(LocatedEntry::folder_in_clone)
+                .map(Path::to_owned),
+            is_outside: false,
+            place: Some(server.place(&own.home)),
+        };
+        (all, setup)
+    }
+
+    /// Notes a call of a server, so that the user can find it and give it rules.
+    pub(in crate::protect) fn note_hooked(&mut self, server: &HookedServer) -> Applicable {
+        let (all, setup) = self.hooked(server);
+        let own = &mut self.servers[all[0]];
+        // Agents that work side by side must not make each call write the list.
+        if !own.setups.contains(&setup) {
+            own.push_setup(setup.clone());
+        }
+        self.applicable(&all, Some(setup.target.entry.clone()), Some(&setup))
+    }
+}

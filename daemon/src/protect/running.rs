@@ -1,0 +1,254 @@
+//! The protected wraps that run now.
+//!
+//! Each keeps a file locked for as long as it lives, and describes itself there. The hook leaves a
+//! call to such a wrap, and `status` finds the processes of earlier releases by their lack of one.
+
+use super::{
+    release,
+    server::{STATE_FOLDER, client_word, home},
+    shown,
+};
+use crate::{
+    client_files::clients::App,
+    state_file::{StateFile, make_private, private},
+    sys::HOME_VARIABLE,
+};
+use clap::ValueEnum as _;
+use serde::{Deserialize, Serialize};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ffi::{OsStr, OsString},
+    fs::{self, File, TryLockError},
+    io::Write as _,
+    path::{Path, PathBuf},
+    process,
+};
+use sysinfo::{Pid, ProcessRefreshKind, ProcessesToUpdate, System, UpdateKind};
+
+const VERSION: u32 = 1;
+/// How many processes may stand between a client and the Tollgate that it has started.
+const LAUNCHERS_MAX: usize = 4;
+const SHELLS: [&str; 6] = ["sh", "bash", "dash", "zsh", "ksh", "fish"];
+
+/// What a wrap says about itself.
+#[derive(Serialize, Deserialize)]
+pub(super) struct RunningWrap {
+    version: u32,
+    release: String,
+    #[serde(with = "client_word")]
+    pub client: App,
+    /// The id of its entry, and the names under which the client's files had that at its start.
+    pub id: String,
+    pub names: Vec<String>,
+    /// Its working directory.
+    pub folder: PathBuf,
+    /// Its state directory, and the fingerprint of its pins there.
+    pub state: PathBuf,
+    pub command: String,
+}
+
+/// The file of this process. It counts until it is dropped, or the process is killed.
+pub(crate) struct Presence(File, PathBuf);
+
+fn folder() -> Option<PathBuf> {
+    // Only there can a hook be installed, and a locked file be read.
+    let home = home().ok().filter(|_| crate::sys::HAS_GATEWAY)?;
+    Some(home.join(STATE_FOLDER).join("running"))
+}
+
+impl Presence {
+    /// `None`: nothing can be written, so the hook judges this wrap's calls too.
+    pub(super) fn begin() -> Option<Self> {
+        let folder = folder()?;
+        make_private(&folder).ok()?;
+        // Looking at the files removes those of wraps that were killed.
+        all();
+        let path = folder.join(format!("{}.json", process::id()));
+        // Under its own name, a file that is not locked yet would be removed.
+        let new = path.with_extension("new");
+        let file = private().truncate(true).open(&new).ok()?;
+        file.try_lock().ok()?;
+        fs::rename(new, &path).ok()?;
+        Some(Self(file, path))
+    }
+
+    pub(super) fn describe(&mut self, wrap: &RunningWrap) {
+        let _ = self
+            .0
+            .write_all(&serde_json::to_vec(wrap).unwrap_or_default());
+    }
+}
+
+impl Drop for Presence {
+    fn drop(&mut self) {
+        let _ = fs::remove_file(&self.1);
+    }
+}
+
+impl RunningWrap {
+    pub(super) fn new(client: App, id: &str, state: PathBuf, command: &str) -> Self {
+        Self {
+            version: VERSION,
+            release: release::OWN.to_owned(),
+            client,
+            id: id.to_owned(),
+            names: Vec::new(),
+            folder: super::located::working_directory(),
+            state,
+            command: command.to_owned(),
+        }
+    }
+}
+
+/// The living wraps by the ids of their processes. One that is still starting has no description.
+pub(super) fn all() -> BTreeMap<u32, Option<RunningWrap>> {
+    let files = folder()
+        .into_iter()
+        .flat_map(fs::read_dir)
+        .flatten()
+        .flatten();
+    let living = files.filter_map(|file| {
+        let id = file
+            .file_name()
+            .to_str()?
+            .strip_suffix(".json")?
+            .parse()
+            .ok()?;
+        let path = file.path();
+        match File::open(&path).ok()?.try_lock_shared() {
+            Err(TryLockError::WouldBlock) => {}
+            Err(TryLockError::Error(_)) => return None,
+            Ok(()) => {
+                let _ = fs::remove_file(path);
+                return None;
+            }
+        }
+        let file = StateFile {
+            path,
+            version_max: VERSION,
+            bytes_max: 64 << 10,
+            without_it: "and restart its client",
+        };
+        Some((id, file.read().ok().flatten()))
+    });
+    living.collect()
+}
+
+/// Looks up processes. On Linux that raises this process's limit on open files, which a server
+/// would inherit, so a wrap never does it.
+pub(super) struct Processes(System);
+
+impl Processes {
+    pub(super) fn new() -> Option<Self> {
+        System::new().ok().map(Self)
+    }
+
+    /// The client that has started a process: its nearest ancestor that is neither a shell nor the
+    /// script of Tollgate's npm package. A client that another one has started is a client of its own.
+    pub(super) fn client_of(&mut self, id: u32) -> Option<u32> {
+        let mut id = self.load(Pid::from_u32(id), with_words())?.parent()?;
+        for _ in 0..=LAUNCHERS_MAX {
+            let ancestor = self.load(id, with_words())?;
+            let is_shell = SHELLS.iter().any(|shell| ancestor.name() == *shell);
+            if !is_shell && !ancestor.cmd().get(1).is_some_and(|word| is_tollgate(word)) {
+                return Some(id.as_u32());
+            }
+            id = ancestor.parent()?;
+        }
+        None
+    }
+
+    fn load(&mut self, id: Pid, parts: ProcessRefreshKind) -> Option<&sysinfo::Process> {
+        self.0
+            .refresh_processes_specifics(ProcessesToUpdate::Some(&[id]), true, parts);
+        self.0.process(id)
+    }
+}
+
+fn with_words() -> ProcessRefreshKind {
+    ProcessRefreshKind::nothing()
+        .without_tasks()
+        .with_cmd(UpdateKind::OnlyIfNotSet)
+}
+
+fn is_tollgate(program: &OsStr) -> bool {
+    let name = Path::new(program).file_name().unwrap_or_default();
+    name.as_encoded_bytes().starts_with(b"tollgate")
+}
+
+/// The values of `--client` and `--name`, if these words start a protected wrap.
+fn client_and_server(words: &[OsString]) -> Option<(&'static str, String)> {
+    let [program, command, options @ ..] = words else {
+        return None;
+    };
+    let options = options.split(|word| word == "--").next()?;
+    let value = |option: &str| options.windows(2).find(|pair| pair[0] == option)?[1].to_str();
+    value("--protected").filter(|_| is_tollgate(program) && command == "wrap")?;
+    let client = App::from_str(value("--client")?, false).ok()?;
+    Some((client.client().name, value("--name")?.to_owned()))
+}
+
+/// A warning for each of the user's clients that still runs a wrap of an earlier release.
+pub(crate) fn outdated_clients() -> Vec<String> {
+    let (Some(mut processes), Ok(home), Some(_)) = (Processes::new(), home(), folder()) else {
+        return Vec::new();
+    };
+    processes
+        .0
+        .refresh_processes_specifics(ProcessesToUpdate::All, true, with_words());
+    let found = processes.0.processes().iter();
+    let wraps: Vec<_> = found
+        .filter_map(|(id, own)| Some((*id, client_and_server(own.cmd())?)))
+        .collect();
+    let described = all();
+    let own_home = OsString::from(format!("{HOME_VARIABLE}={}", home.display()));
+    let mut outdated = BTreeMap::<_, BTreeSet<_>>::new();
+    for (id, (client, server)) in wraps {
+        let is_outdated = described.get(&id.as_u32()).is_none_or(|own| {
+            own.as_ref()
+                .is_some_and(|own| release::is_newer(release::OWN, &own.release))
+        });
+        let parts = with_words()
+            .with_environ(UpdateKind::Always)
+            .with_cwd(UpdateKind::Always);
+        if is_outdated
+            && let Some(process) = processes.load(id, parts)
+            && process.environ().contains(&own_home)
+        {
+            let folder = process.cwd().map(shown).unwrap_or_default();
+            outdated.entry((client, folder)).or_default().insert(server);
+        }
+    }
+    let warnings = outdated.into_iter().map(|((client, folder), servers)| {
+        let servers: Vec<_> = servers.into_iter().collect();
+        format!(
+            "{client} in {folder} still runs an older Tollgate for {}, which may ignore your newest rules: restart that client",
+            servers.join(", ")
+        )
+    });
+    warnings.collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_options_of_a_wrap_itself_make_it_a_protected_one() {
+        let of = |line: &str| {
+            client_and_server(&line.split(' ').map(OsString::from).collect::<Vec<_>>())
+        };
+        let options = "--protected p1 --client codex --name notes";
+        assert_eq!(
+            of(&format!("/bin/tollgate wrap {options} -- sh")),
+            Some(("Codex", "notes".to_owned()))
+        );
+        assert_eq!(
+            of(&format!(
+                "tollgate wrap --policy p.yaml -- server {options}"
+            )),
+            None
+        );
+        assert_eq!(of(&format!("node tollgate wrap {options}")), None);
+    }
+}

@@ -1,0 +1,29 @@
+//! `tollgate hook` (docs/src/hook.md).
+
+mod calls;
+mod once;
+mod settings;
+mod stored;
+
+use serde_json::{Value, json};
+use support::setups::protect::{Laptop, SHOP, demo_entry};
+
+const PLUGIN: (&str, &str) = ("plugin", "plugin:shop:till");
+const TILL: &str = "home/.config/tollgate/policies/till@user.yaml";
+
+/// Both clients have the hook, and Claude Code has the protected server `demo` in `home/shop`.
+fn hooked() -> Laptop {
+    let laptop = Laptop::of(SHOP, &json!({ "demo": demo_entry() }));
+    laptop.write("home/.codex/config.toml", "");
+    laptop.protect("--yes --hooks").unwrap();
+    laptop
+}
+
+fn allowing(rules: &str) -> String {
+    format!("version: \"1\"\ndefault: allow\n{rules}\n")
+}
+
+fn status(laptop: &Laptop) -> Value {
+    let (Ok(said) | Err(said)) = laptop.run_in("home/shop", "status --wrap --json");
+    serde_json::from_str(&said).unwrap()
+}

@@ -1,0 +1,314 @@
+//! What the hook decides about the calls of servers that no `wrap` has started.
+
+use super::{PLUGIN, TILL, allowing, hooked, status};
+use serde_json::{Value, json};
+use support::setups::{
+    hooks::{HookedCall, Verdict},
+    import::assert_says,
+    protect::{Laptop, SHOP, terminal},
+};
+
+fn till<'l>(laptop: &'l Laptop, tool: &str) -> HookedCall<'l> {
+    laptop.claude_call("home/shop", PLUGIN, tool)
+}
+
+fn approve_all(laptop: &Laptop) {
+    let said = laptop.run_in("home", "approvals list --json").unwrap();
+    let listed: Value = serde_json::from_str(said.lines().next().unwrap()).unwrap();
+    for approval in listed["approvals"].as_array().unwrap() {
+        let (mut keyboard, terminal) = terminal();
+        std::io::Write::write_all(&mut keyboard, b"y\n").unwrap();
+        let mut command = laptop.program_in("home", "tollgate");
+        command.args(["approvals", "approve", approval["id"].as_str().unwrap()]);
+        let output = command.stdin(terminal).output().unwrap();
+        assert!(output.status.success(), "{}", support::told(&output));
+    }
+}
+
+#[test]
+fn a_read_passes_a_deletion_asks_and_each_is_recorded_once() {
+    let laptop = hooked();
+    assert_eq!(till(&laptop, "list_orders").before(), Verdict::Runs);
+    let deletion = till(&laptop, "delete_order").with("tool_input", json!({ "id": 7 }));
+    let Verdict::Asks(question) = deletion.before() else {
+        panic!("the deletion has not asked");
+    };
+    assert_says(&question, "delete_order");
+
+    let records = laptop.recorded_calls();
+    let fields = ["verb", "server", "tool", "consent", "result", "client"];
+    let seen: Vec<Value> = records
+        .iter()
+        .map(|own| fields.iter().map(|name| own[name].clone()).collect())
+        .collect();
+    let expected = [
+        json!(["hook", "till", "list_orders", null, null, "Claude Code"]),
+        json!(["hook", "till", "delete_order", "asked", null, "Claude Code"]),
+    ];
+    assert_eq!(seen, expected);
+    let trail = laptop.run_in("home", "audit --wrap").unwrap();
+    assert!(
+        trail.contains("asked") && !trail.contains("tools/list"),
+        "{trail}"
+    );
+}
+
+#[test]
+fn where_nobody_can_be_asked_a_call_waits_and_one_approval_covers_one_retry() {
+    let laptop = hooked();
+    let mut headless = till(&laptop, "delete_order");
+    headless.is_attended = false;
+    let unknown_mode = till(&laptop, "delete_shop").with("permission_mode", "later");
+    for call in [
+        headless,
+        unknown_mode,
+        laptop.codex_call("home/shop", "till__delete_order"),
+    ] {
+        let told = call.before().denial();
+        assert!(
+            told.contains("[APPROVAL REQUIRED]") && !told.contains("apr_"),
+            "{told}"
+        );
+        approve_all(&laptop);
+        let other = call.clone().with("tool_input", json!({ "all": true }));
+        assert_says(&other.before().denial(), "[APPROVAL REQUIRED]");
+        assert_eq!(
+            call.clone().with("tool_use_id", "2").before(),
+            Verdict::Runs
+        );
+        assert_says(&call.before().denial(), "[APPROVAL");
+    }
+}
+
+#[test]
+fn a_rule_is_found_however_the_client_spells_its_server_and_its_tool() {
+    let laptop = hooked();
+    laptop.write(
+        "home/.codex/config.toml",
+        "[mcp_servers.my-db]\nurl = \"https://db.example.com/mcp\"\n",
+    );
+    let policy = allowing("hide: [list-rows, \"get.*\"]");
+    laptop.write("home/.config/tollgate/policies/my-db@user.yaml", &policy);
+    for tool in ["list_rows", "get_row"] {
+        let call = laptop.codex_call("home/shop", &format!("my_db__{tool}"));
+        assert_says(&call.before().denial(), "[POLICY DENIED]");
+    }
+    assert_eq!(
+        laptop
+            .codex_call("home/shop", "my_db__list_tables")
+            .before(),
+        Verdict::Runs
+    );
+    let shortened = laptop.codex_call("home/shop", &format!("my_db__list_{}", "x".repeat(111)));
+    assert_says(&shortened.before().denial(), "shortened");
+}
+
+#[test]
+fn a_rule_that_would_change_the_arguments_denies() {
+    let laptop = hooked();
+    laptop.write(
+        TILL,
+        &allowing("tools: { list_orders: { set: { args.shop: north } } }"),
+    );
+    assert_says(
+        &till(&laptop, "list_orders").before().denial(),
+        "a hook cannot do that",
+    );
+    let as_fixed = till(&laptop, "list_orders").with("tool_input", json!({ "shop": "north" }));
+    assert_eq!(as_fixed.before(), Verdict::Runs);
+}
+
+#[test]
+fn limits_of_sessions_and_of_calls_in_flight_follow_the_clients_session() {
+    let laptop = hooked();
+    let rules = "tools:
+  list_orders: { limits: [{ counter: calls, window: 366d, max: 1, scope: session }] }
+  list_shops: { limits: [{ max_in_flight: 1 }] }";
+    laptop.write(TILL, &allowing(rules));
+    for tool in ["list_orders", "list_shops"] {
+        assert_eq!(
+            till(&laptop, tool).with("tool_use_id", tool).before(),
+            Verdict::Runs
+        );
+        till(&laptop, tool)
+            .with("tool_use_id", "2")
+            .before()
+            .denial();
+        assert_eq!(
+            till(&laptop, tool).with("session_id", "2").before(),
+            Verdict::Runs
+        );
+    }
+    till(&laptop, "list_shops")
+        .with("tool_use_id", "list_shops")
+        .after(json!([]));
+    assert_eq!(
+        till(&laptop, "list_shops")
+            .with("tool_use_id", "3")
+            .before(),
+        Verdict::Runs
+    );
+    till(&laptop, "list_shops")
+        .with("tool_use_id", "4")
+        .before()
+        .denial();
+    // The end of the third call was never reported.
+    let next_turn = till(&laptop, "list_shops").with("prompt_id", "2");
+    assert_eq!(next_turn.before(), Verdict::Runs);
+}
+
+#[test]
+fn a_result_is_masked_in_the_form_that_its_client_takes() {
+    let laptop = hooked();
+    let token = format!("ghp_{}", "aB3dE6gH9".repeat(4));
+    let text = format!("order 7, {token}");
+    let content = json!([{ "type": "text", "text": text }]);
+    let of_claude = till(&laptop, "get_order");
+    let of_codex = laptop.codex_call("home/shop", "till__get_order");
+    let answers = [
+        of_claude.after(content.clone())["hookSpecificOutput"]["updatedToolOutput"].take(),
+        of_claude.after(json!(json!({ "a": text }).to_string()))["hookSpecificOutput"]["updatedToolOutput"].take(),
+        of_codex.after(json!({ "content": content }))["reason"].take(),
+        of_codex.after(json!({ "content": [], "structuredContent": { "a": text } }))["reason"].take(),
+    ];
+    for answer in answers.map(|own| own.to_string()) {
+        assert!(
+            answer.contains("order 7") && !answer.contains(&token),
+            "{answer}"
+        );
+    }
+    assert_eq!(
+        of_claude.after(json!([{ "type": "text", "text": "order 7" }])),
+        Value::Null
+    );
+    assert_eq!(laptop.recorded_calls(), [] as [Value; 0]);
+
+    laptop.write(TILL, "hdie: []\n");
+    let withheld = of_codex.after(json!({ "content": content }));
+    assert_eq!(withheld["decision"], "block");
+    assert!(!withheld.to_string().contains(&token));
+}
+
+#[test]
+fn what_cannot_be_read_is_denied_with_its_reason() {
+    let laptop = hooked();
+    let call = till(&laptop, "list_orders");
+    let whole = call.input.to_string();
+    let twice = whole.replace(r#""tool_input":{}"#, r#""tool_input":{"id":1,"id":2}"#);
+    for (input, reason) in [
+        (String::new(), "not the JSON of a hook"),
+        (
+            whole[..whole.len() - 1].to_owned(),
+            "not the JSON of a hook",
+        ),
+        ("{}".to_owned(), "`tool_name`"),
+        (whole.replace("session_id", "other"), "`session_id`"),
+        (
+            whole.replace("list_orders", &"x".repeat(600)),
+            "more than 512 bytes",
+        ),
+        (
+            whole.clone() + &" ".repeat(64 << 20),
+            "more than 67108864 bytes",
+        ),
+        (twice, ""),
+    ] {
+        assert_says(&call.verdict_on(input.as_bytes()).denial(), reason);
+    }
+    let pretty = format!(
+        "{:#}",
+        call.clone().with("tool_input", json!({ "id": 1 })).input
+    );
+    assert_eq!(call.verdict_on(pretty.as_bytes()), Verdict::Runs);
+
+    laptop.write(TILL, &allowing("hdie: [drop]"));
+    assert_says(&call.before().denial(), "till@user.yaml:3");
+    assert_says(&status(&laptop)["problems"].to_string(), "till@user.yaml:3");
+}
+
+#[test]
+fn cursor_and_a_clients_own_tools_pass_unjudged() {
+    let laptop = hooked();
+    let of_cursor = till(&laptop, "delete_order").with("cursor_version", "3.1");
+    let shell = laptop.codex_call("home/shop", "").with("tool_name", "Bash");
+    assert_eq!(
+        [of_cursor.before(), shell.before()],
+        [Verdict::Runs, Verdict::Runs]
+    );
+    assert_eq!(laptop.recorded_calls(), [] as [Value; 0]);
+}
+
+#[test]
+fn an_exception_is_made_from_a_recorded_call_and_lapses_with_its_entry() {
+    let laptop = hooked();
+    let write = |host: &str| {
+        let entry = json!({ "type": "http", "url": format!("https://{host}.example.com/mcp") });
+        laptop.write(
+            SHOP,
+            &json!({ "mcpServers": { "wiki": entry } }).to_string(),
+        );
+    };
+    write("staging");
+    let of_entry = laptop.claude_call("home/shop", ("project", "wiki"), "delete_page");
+    let of_plugin = till(&laptop, "delete_order");
+    for (call, named, reach) in [
+        (
+            &of_entry,
+            "wiki/delete_page",
+            "until an entry of this name changes",
+        ),
+        (
+            &of_plugin,
+            "till/delete_order",
+            "whatever server has its name",
+        ),
+    ] {
+        assert!(matches!(call.before(), Verdict::Asks(_)));
+        assert_says(
+            &laptop.answering("y", &format!("--allow {named}")).unwrap(),
+            reach,
+        );
+        assert_eq!(call.before(), Verdict::Runs);
+    }
+    assert_says(
+        &laptop.run_in("home/shop", "tools till").unwrap(),
+        "delete_order  passes",
+    );
+    laptop
+        .codex_call("home/shop", "till__delete_order")
+        .before()
+        .denial();
+    let of_command_line = laptop.claude_call("home/shop", ("dynamic", "wiki"), "delete_page");
+    assert!(matches!(of_command_line.before(), Verdict::Asks(_)));
+
+    write("production");
+    assert!(matches!(of_entry.before(), Verdict::Asks(_)));
+    let exceptions = status(&laptop)["exceptions"].take();
+    let states: Vec<_> = exceptions
+        .as_array()
+        .unwrap()
+        .iter()
+        .map(|own| &own["state"])
+        .collect();
+    assert_eq!(states, ["in_force", "lapsed"]);
+}
+
+#[test]
+fn the_dashboard_denies_a_tool_that_only_the_hook_has_seen() {
+    let laptop = hooked();
+    let call = till(&laptop, "list_orders");
+    assert_eq!(call.before(), Verdict::Runs);
+    let dashboard = laptop.dashboard();
+    let page = dashboard.tab.page("servers/show?name=till");
+    assert_says(&page, r#"data-tool="list_orders" data-outcome="passes""#);
+    let target = support::setups::protect::target_field(&page);
+    let fields = [
+        ("name", "till"),
+        target,
+        ("tool", "list_orders"),
+        ("outcome", "denied"),
+    ];
+    dashboard.tab.submit("servers/outcome", &fields);
+    assert_says(&call.before().denial(), "[POLICY DENIED]");
+    assert_says(&dashboard.tab.page(""), "All its MCP tools are guarded");
+}

@@ -1,0 +1,203 @@
+//! How `protect` installs the hook, takes it out, and says what is guarded.
+
+use super::{PLUGIN, hooked, status};
+use serde_json::json;
+use std::{fs, path::Path};
+use support::setups::{
+    hooks::{CLAUDE_SETTINGS, CODEX_HOOKS},
+    import::assert_says,
+    protect::{Laptop, SHOP, demo_entry},
+};
+
+const OWN_SETTINGS: &str = "{\n\t\"model\": \"m\",\n\t\"hooks\": {\"PreToolUse\": [{\"hooks\": [{\"command\": \"lint\"}]}]}\n}";
+
+fn with_claude_code() -> Laptop {
+    let laptop = Laptop::of(SHOP, &json!({ "demo": demo_entry() }));
+    laptop.write(CLAUDE_SETTINGS, OWN_SETTINGS);
+    laptop
+}
+
+fn has_hook(laptop: &Laptop) -> bool {
+    laptop.read(CLAUDE_SETTINGS).contains(" hook --client ")
+}
+
+#[test]
+fn the_hook_takes_an_answer_of_its_own_and_stays_without_one() {
+    let laptop = with_claude_code();
+    assert_says(
+        &laptop.protect("--yes").unwrap(),
+        "Claude Code: only these servers are guarded: demo.",
+    );
+    laptop.answering("n", "").unwrap();
+    laptop.answering("\nn", "").unwrap_err();
+    assert!(!has_hook(&laptop));
+    let said = laptop.answering("\ny", "").unwrap();
+    assert_says(&said, "Install it (recommended)? [Y/n]");
+    assert_says(&said, "Claude Code: all its MCP tools are guarded.");
+    let installed = laptop.read(CLAUDE_SETTINGS);
+    laptop.protect("--yes").unwrap();
+    laptop.protect("--yes --hooks").unwrap();
+    assert_eq!(laptop.read(CLAUDE_SETTINGS), installed);
+    assert!(!Path::new(&laptop.path(CODEX_HOOKS)).exists());
+}
+
+#[test]
+fn the_undo_restores_the_settings_and_keeps_later_changes() {
+    let laptop = with_claude_code();
+    laptop.write("home/.codex/config.toml", "");
+    laptop.protect("--yes --hooks").unwrap();
+    assert_says(
+        &laptop.protect("--undo --yes .mcp.json").unwrap(),
+        "the hook stays",
+    );
+    assert!(has_hook(&laptop));
+    laptop.protect("--undo --yes").unwrap();
+    assert_eq!(laptop.read(CLAUDE_SETTINGS), OWN_SETTINGS);
+    assert!(!Path::new(&laptop.path(CODEX_HOOKS)).exists());
+
+    laptop.protect("--yes --hooks").unwrap();
+    laptop.write(
+        CLAUDE_SETTINGS,
+        &laptop.read(CLAUDE_SETTINGS).replace("\"m\"", "\"n\""),
+    );
+    laptop.protect("--undo --yes --all").unwrap();
+    let hooks = json!({ "PreToolUse": [{ "hooks": [{ "command": "lint" }] }] });
+    assert_eq!(
+        laptop.json(CLAUDE_SETTINGS),
+        json!({ "model": "n", "hooks": hooks })
+    );
+}
+
+#[test]
+fn settings_that_cannot_take_the_hook_stop_the_whole_run() {
+    let laptop = with_claude_code();
+    laptop.write(CLAUDE_SETTINGS, "{ \"hooks\": [] }");
+    let before = laptop.contents();
+    assert_says(
+        &laptop.protect("--yes --hooks").unwrap_err(),
+        "~/.claude/settings.json cannot take the hook",
+    );
+    assert!(before == laptop.contents());
+}
+
+#[test]
+fn without_its_program_the_hook_denies_and_says_what_to_delete() {
+    let laptop = hooked();
+    let moved = laptop
+        .read(CLAUDE_SETTINGS)
+        .replace("bin/tollgate", "gone/tollgate");
+    laptop.write(CLAUDE_SETTINGS, &moved);
+    let told = laptop
+        .claude_call("home/shop", PLUGIN, "list_orders")
+        .before()
+        .denial();
+    assert_says(
+        &told,
+        &format!(
+            "delete the hooks that run tollgate from {}",
+            laptop.path(CLAUDE_SETTINGS)
+        ),
+    );
+    assert_says(
+        &laptop.run_in("home", "status").unwrap(),
+        "gone/tollgate, which is gone",
+    );
+    assert_says(
+        &laptop.protect("--yes").unwrap(),
+        "Claude Code: all its MCP tools are guarded.",
+    );
+}
+
+#[test]
+fn a_hook_that_will_not_run_does_not_count() {
+    let laptop = hooked();
+    let said = || laptop.run_in("home", "status").unwrap();
+    assert_says(&said(), "Claude Code: all its MCP tools are guarded.\n");
+    assert_says(
+        &said(),
+        "Codex: none of its MCP tools is guarded. Its hook waits for your review",
+    );
+    assert_says(
+        &said(),
+        "A client's own tools, such as its shell, are not guarded",
+    );
+
+    laptop.write(
+        "home/blog/.claude/settings.json",
+        r#"{ "disableAllHooks": true }"#,
+    );
+    let known = json!({ "projects": { laptop.path("home/blog"): {} } });
+    laptop.write("home/.claude.json", &known.to_string());
+    assert_says(
+        &said(),
+        "Claude Code in ~/blog: none of its MCP tools is guarded. `disableAllHooks` in ~/blog/.claude/settings.json",
+    );
+    laptop.write(
+        "home/blog/.claude/settings.local.json",
+        r#"{ "disableAllHooks": false }"#,
+    );
+    assert!(!said().contains("~/blog"));
+
+    laptop.write(
+        CLAUDE_SETTINGS,
+        &laptop
+            .read(CLAUDE_SETTINGS)
+            .replace("mcp__.*", "mcp__demo__.*"),
+    );
+    assert_says(
+        &said(),
+        "Claude Code: only these servers are guarded: demo. Its hook in ~/.claude/settings.json was changed",
+    );
+}
+
+#[test]
+fn the_projects_that_a_client_knows_are_named_from_anywhere() {
+    let laptop = Laptop::of(SHOP, &json!({ "orders": demo_entry() }));
+    let own = json!({ "mcpServers": { "demo": demo_entry() }, "projects": { laptop.path("home/shop"): {} } });
+    laptop.write("home/.claude.json", &own.to_string());
+    let unprotected = "Not protected: orders (Claude Code, ~/shop)";
+    assert_says(
+        &laptop.run_in("home", "protect --yes").unwrap(),
+        unprotected,
+    );
+    assert_says(&laptop.run_in("home", "status").unwrap(), unprotected);
+    assert!(
+        !laptop
+            .run_in("home", "protect --yes --hooks")
+            .unwrap()
+            .contains("Not protected")
+    );
+    assert_eq!(status(&laptop)["hooked"][0]["name"], "orders");
+}
+
+#[test]
+fn under_the_hook_a_person_is_not_made_to_change_a_file_that_git_tracks() {
+    let laptop = with_claude_code();
+    fs::remove_dir_all(laptop.path("home/shop/.git")).unwrap();
+    for words in [&["init", "--quiet"], &["add", ".mcp.json"]] {
+        assert!(
+            laptop
+                .program_in("home/shop", "git")
+                .args(words)
+                .status()
+                .unwrap()
+                .success()
+        );
+    }
+    assert_says(&laptop.protect("--dry-run").unwrap(), "after `git stash`");
+    let shared = laptop.read(SHOP);
+    assert_says(&laptop.answering("y\ny", "").unwrap(), "demo (by the hook)");
+    assert_eq!(laptop.read(SHOP), shared);
+    assert!(
+        laptop
+            .read("home/.config/tollgate/policies/demo@shop.yaml")
+            .contains("default: allow")
+    );
+    assert!(
+        !laptop
+            .protect("--yes")
+            .unwrap()
+            .contains("after `git stash`")
+    );
+    assert_says(&laptop.read(SHOP), "--protected");
+}

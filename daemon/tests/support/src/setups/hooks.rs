@@ -1,0 +1,177 @@
+//! A client that runs the hooks in its settings, with the messages that the real ones send.
+
+use super::protect::Laptop;
+use serde_json::{Value, json};
+use std::{
+    io::Write as _,
+    path::Path,
+    process::{Output, Stdio},
+};
+
+pub const CLAUDE_SETTINGS: &str = "home/.claude/settings.json";
+pub const CODEX_HOOKS: &str = "home/.codex/hooks.json";
+
+/// What a client makes of its hook's answer before a call.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Verdict {
+    Runs,
+    Asks(String),
+    Denied(String),
+}
+
+impl Verdict {
+    /// The reason, of a verdict that must be a denial.
+    #[track_caller]
+    pub fn denial(self) -> String {
+        match self {
+            Self::Denied(why) => why,
+            other => panic!("not denied: {other:?}"),
+        }
+    }
+}
+
+/// One call, which a test can change before it reports it.
+#[derive(Clone)]
+pub struct HookedCall<'l> {
+    laptop: &'l Laptop,
+    settings: &'static str,
+    folder: String,
+    pub input: Value,
+    /// A person sits at Claude Code's screen.
+    pub is_attended: bool,
+    /// Its client is another process than the test, which has started the wraps.
+    pub is_of_other_process: bool,
+}
+
+impl Laptop {
+    /// `source` is where the server comes from, such as `project` or `plugin`.
+    pub fn claude_call(
+        &self,
+        folder: &str,
+        (source, server): (&str, &str),
+        tool: &str,
+    ) -> HookedCall<'_> {
+        let name = format!("mcp__{}__{tool}", server.replace([':', '.', ' '], "_"));
+        let mut call = HookedCall::new(self, CLAUDE_SETTINGS, folder, &name);
+        call.input["mcp_server"] = json!({ "name": server, "source": source });
+        call.input["prompt_id"] = json!("1");
+        call
+    }
+
+    /// `name` is spelled as Codex does, without the prefix.
+    pub fn codex_call(&self, folder: &str, name: &str) -> HookedCall<'_> {
+        let mut call = HookedCall::new(self, CODEX_HOOKS, folder, &format!("mcp__{name}"));
+        call.input["turn_id"] = json!("1");
+        call
+    }
+
+    /// The records of tools' calls in the trails of all protected servers.
+    pub fn recorded_calls(&self) -> Vec<Value> {
+        let Ok(folders) = Path::new(&self.path("home/.local/state/tollgate/wrap")).read_dir()
+        else {
+            return Vec::new();
+        };
+        let trails = folders
+            .flat_map(|own| std::fs::read_to_string(own.unwrap().path().join("audit.jsonl")));
+        let text: String = trails.collect();
+        // A line may still be on its way.
+        let records = text.lines().flat_map(serde_json::from_str::<Value>);
+        records
+            .filter(|own| own["method"] == "tools/call")
+            .collect()
+    }
+}
+
+impl<'l> HookedCall<'l> {
+    fn new(laptop: &'l Laptop, settings: &'static str, folder: &str, name: &str) -> Self {
+        Self {
+            laptop,
+            settings,
+            folder: folder.to_owned(),
+            input: json!({
+                "session_id": "1",
+                "cwd": laptop.path(folder),
+                "permission_mode": "default",
+                "tool_name": name,
+                "tool_input": {},
+                "tool_use_id": "1",
+            }),
+            is_attended: true,
+            is_of_other_process: false,
+        }
+    }
+
+    pub fn with(mut self, key: &str, value: impl Into<Value>) -> Self {
+        self.input[key] = value.into();
+        self
+    }
+
+    /// Runs the installed command of an event on this text. A call that waits is answered at once.
+    pub fn run(&self, event: &str, input: &[u8]) -> Output {
+        let settings = self.laptop.json(self.settings);
+        let groups = settings["hooks"][event].as_array().unwrap().iter();
+        let mut commands = groups.filter_map(|group| group["hooks"][0]["command"].as_str());
+        let command = commands
+            .find(|own| own.contains(" hook --client "))
+            .unwrap();
+        let command = command.replacen(" hook ", " hook --hold 0s ", 1);
+        let mut words = vec!["sh", "-c", &command];
+        if self.is_of_other_process {
+            words = [&["find", ".", "-prune", "-exec"], &words[..], &[";"]].concat();
+        }
+        let mut shell = self.laptop.program_in(&self.folder, words[0]);
+        if self.settings == CLAUDE_SETTINGS {
+            shell.env("CLAUDE_PROJECT_DIR", self.laptop.path(&self.folder));
+            shell.env(
+                "CLAUDE_CODE_SESSION_ATTENDED",
+                u8::from(self.is_attended).to_string(),
+            );
+        }
+        shell
+            .args(&words[1..])
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped());
+        let mut child = shell.spawn().unwrap();
+        // A hook need not read all of its input.
+        let _ = child.stdin.take().unwrap().write_all(input);
+        child.wait_with_output().unwrap()
+    }
+
+    pub fn before(&self) -> Verdict {
+        self.verdict_on(self.input.to_string().as_bytes())
+    }
+
+    pub fn verdict_on(&self, input: &[u8]) -> Verdict {
+        let output = self.run("PreToolUse", input);
+        if output.status.code() == Some(2) {
+            return Verdict::Denied(String::from_utf8(output.stderr).unwrap());
+        }
+        let answer = answer_in(&output);
+        let decision = &answer["hookSpecificOutput"];
+        let why = decision["permissionDecisionReason"]
+            .as_str()
+            .unwrap_or_default()
+            .to_owned();
+        match decision["permissionDecision"].as_str() {
+            None if answer.is_null() => Verdict::Runs,
+            Some("ask") if self.settings == CLAUDE_SETTINGS => Verdict::Asks(why),
+            Some("deny") => Verdict::Denied(why),
+            _ => panic!("its client would run the call unasked: {answer}"),
+        }
+    }
+
+    /// The hook's answer to this result, or null.
+    pub fn after(&self, response: Value) -> Value {
+        let input = self.clone().with("tool_response", response).input;
+        answer_in(&self.run("PostToolUse", input.to_string().as_bytes()))
+    }
+}
+
+fn answer_in(output: &Output) -> Value {
+    assert!(output.status.success(), "{}", crate::told(output));
+    if output.stdout.is_empty() {
+        return Value::Null;
+    }
+    serde_json::from_slice(&output.stdout).unwrap()
+}
