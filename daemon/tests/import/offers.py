@@ -23,8 +23,11 @@ NAME = r"s\d\d[a-z]+"
 
 
 class Handler(BaseHTTPRequestHandler):
+    def answer(self, message: Json) -> str:
+        return probe.answer(message)
+
     def do_POST(self) -> None:
-        reply = probe.answer(json.loads(self.rfile.read(int(self.headers["Content-Length"]))))
+        reply = self.answer(json.loads(self.rfile.read(int(self.headers["Content-Length"]))))
         self.send_response(200 if reply else 202)
         self.send_header("Content-Type", "application/json")
         self.send_header("Content-Length", str(len(reply)))
