@@ -4,7 +4,7 @@
 //! locations can be listed. A later format takes another prefix. No caller's token is stored.
 
 use super::{
-    permits,
+    LOG, permits,
     watch::{DetachedCall, ServerHandle},
 };
 use crate::{
@@ -71,6 +71,19 @@ enum StoredOwner {
     },
 }
 
+/// Why a call was not stored.
+#[derive(Debug, thiserror::Error)]
+enum StoreError {
+    #[error("its record cannot be written as JSON: {0}")]
+    Json(#[from] serde_json::Error),
+    #[error("its record has more than {RECORD_BYTES_MAX} bytes")]
+    TooLarge,
+    #[error("the ledger has not answered: {0}")]
+    Unreachable(String),
+    #[error("the ledger has refused it: {0}")]
+    Refused(#[from] vault::Refusal),
+}
+
 pub(super) fn prefix_of(node: NodeId) -> String {
     format!("{PREFIX}{:016x}/", node.0)
 }
@@ -89,9 +102,13 @@ pub(super) async fn follow(mut call: DetachedCall, until: Instant) {
     call.find_tool().await;
     let shared = call.worker.shared.clone();
     let is_responsible = call.is_responsible;
+    let request = call.record.request;
     let stored = StoredCall::of(&call, until);
+    let warn = |why: &StoreError| {
+        tracing::warn!(target: LOG, %request, %why, "a call that runs on was not stored, so a cut after a restart of this node will not cancel it");
+    };
     let writing = Box::pin(async {
-        let written = async { stored?.write(&shared).await }.await;
+        let written = async { stored?.write(&shared).await.inspect_err(warn).ok()? }.await;
         if written.is_none() && is_responsible {
             shared.sessions.note_following();
         }
@@ -153,24 +170,22 @@ impl StoredCall {
         })
     }
 
-    async fn write(&self, shared: &SharedState) -> Option<vault::Record> {
+    async fn write(&self, shared: &SharedState) -> Result<Option<vault::Record>, StoreError> {
         let name = [&self.grant, &self.server, &self.claim].map(|part| part.as_bytes());
         let hash = URL_SAFE_NO_PAD.encode(shared.sealer.keyed_hash(&name));
         let key = prefix_of(shared.peers.own()) + &hash;
-        let json = serde_json::to_vec(self).ok()?;
+        let json = serde_json::to_vec(self)?;
         let sealed = (shared.sealer).seal(&json, &[key.as_bytes()], clock::now().unix_ms);
-        let change = (sealed.len() <= RECORD_BYTES_MAX).then(|| vault::Change {
+        if sealed.len() > RECORD_BYTES_MAX {
+            return Err(StoreError::TooLarge);
+        }
+        let change = vault::Change {
             key: key.into(),
             expect: None,
             value: Some(sealed.as_bytes().into()),
-        })?;
-        shared
-            .peers
-            .handle()
-            .change_vault(change)
-            .await
-            .ok()?
-            .ok()?
+        };
+        let reply = shared.peers.handle().change_vault(change).await;
+        Ok(reply.map_err(|error| StoreError::Unreachable(error.to_string()))??)
     }
 
     /// `None`: the record cannot be read, or its time is over.
