@@ -51,6 +51,13 @@ pub(super) fn note(
     }
 }
 
+/// The id of the task whose state a notification has, if that state is final.
+pub(super) fn ended_task(notification: &[u8]) -> Option<String> {
+    let notification = Object::of_valid(notification)?;
+    of_task(notification.get("params")?)?;
+    notification.child("params").text("taskId")
+}
+
 fn of_result(result: &[u8]) -> &'static str {
     match Object::of_valid(result).unwrap_or_default().get("isError") {
         Some(b"true") => "tool_error",

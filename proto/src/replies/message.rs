@@ -366,6 +366,11 @@ fn initiative(
             reading.findings().has_list_changed = true
         }
         "notifications/resources/list_changed" => reading.findings().have_resources_changed = true,
+        "notifications/tasks" | "notifications/tasks/status" => {
+            if let Some(task) = conclusion::ended_task(bytes) {
+                reading.findings().ended_tasks.push(task);
+            }
+        }
         // The subscription is older than the rule that denies it.
         "notifications/resources/updated"
             if awaited

@@ -154,6 +154,8 @@ pub struct Findings {
     pub has_list_changed: bool,
     /// It has said the same of its list of resources.
     pub have_resources_changed: bool,
+    /// The ids of the tasks whose end it has announced.
+    pub ended_tasks: Vec<String>,
     /// The `result_max` that a result has exceeded, and how many of its bytes are missing.
     pub cut: Option<(String, usize)>,
     /// Results that have definitions, as the server wrote them.

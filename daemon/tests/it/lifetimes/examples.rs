@@ -179,6 +179,78 @@ fn a_task_whose_cancellation_is_only_acknowledged_is_named_and_followed_until_it
     }
 }
 
+#[test]
+fn a_task_that_its_server_has_purged_is_not_said_to_run_on() {
+    for is_modern in [true, false] {
+        let _simulation = Simulation::start();
+        let server = played(is_modern, move |asked| {
+            let begun = json!({ "resultType": "task", "taskId": "t", "status": "working" });
+            match asked.method {
+                "tools/call" if is_modern => asked.result(begun),
+                "tools/call" => asked.result(json!({ "task": begun })),
+                _ => asked.error(-32602),
+            }
+        });
+        let gate = Gate::start(&config(&json!({ "s": server.entry() }), &json!({}), &[]));
+        begin_export(create(&gate, "agent"), is_modern);
+        let said = done(&gate, &["stop", "all", "--cut", "--reason", "Drill"]);
+        assert!(!said.contains("may run on"), "{said}");
+        pause(std::time::Duration::from_secs(60));
+        assert!(!gate.log().contains("may run on"), "{}", gate.log());
+    }
+}
+
+#[test]
+fn a_task_whose_end_was_announced_is_not_cancelled() {
+    for endpoint in ["s", ""] {
+        let _simulation = Simulation::start();
+        let server = played(false, |asked| {
+            let state = |task, status| json!({ "taskId": task, "status": status });
+            let event = |task, status| {
+                let method = "notifications/tasks/status";
+                let told =
+                    json!({ "jsonrpc": "2.0", "method": method, "params": state(task, status) });
+                format!("data: {told}\n\n")
+            };
+            match (asked.method, asked.params["name"].as_str()) {
+                ("tools/call", Some("news")) => {
+                    let response =
+                        json!({ "jsonrpc": "2.0", "id": asked.message["id"], "result": {} });
+                    let news = event("export", "completed") + &event("import", "working");
+                    asked.raw(EVENTS, &format!("{news}data: {response}\n\n"));
+                }
+                ("tools/call", Some(tool)) => {
+                    asked.result(json!({ "task": state(tool, "working") }))
+                }
+                ("GET", _) => asked.raw("405 No", ""),
+                _ => asked.error(-32603),
+            }
+        });
+        let token = new_token();
+        let gate = Gate::start(&config(
+            &json!({ "s": server.entry() }),
+            &json!({}),
+            &[&token],
+        ));
+        let mut client = gate.client(endpoint, &token);
+        client.initialize("2025-11-25");
+        let prefix = if endpoint.is_empty() { "s_" } else { "" };
+        for tool in ["export", "import", "news"] {
+            let call = json!({ "name": format!("{prefix}{tool}"), "task": {} });
+            client.legacy("tools/call", call);
+            pause(std::time::Duration::from_secs(1));
+        }
+        let said = told(&ask_skipping(
+            &gate,
+            &["stop", "all", "--cut", "--reason", "Drill"],
+        ));
+        assert!(
+            said.contains("s/import (1)") && !said.contains("export"),
+            "{said}"
+        );
+    }
+}
+
 /// Calls the tool `export` as a task.
 fn begin_export(mut client: Client, is_modern: bool) {
     let reply = if is_modern {

@@ -1,15 +1,18 @@
 //! Gives the reader of replies the rules of an exchange, and acts on what they find.
 
 use crate::{
-    base::view::{PinMode, Server},
+    base::{
+        clock,
+        view::{PinMode, Server},
+    },
     gateway::{
-        exchange::{Decision, Exchange, ReplyProgress},
+        exchange::{Decision, Exchange, ReplyProgress, detached},
         request::error::LocalReply,
     },
-    servers::catalog::mildest_ratings,
+    servers::{catalog::mildest_ratings, sessions::Session},
 };
 use proto::{
-    mcp::{self, DefinitionKind},
+    mcp::{self, DefinitionKind, PassedMethods},
     replies::{Awaited, Buffering, Findings, Reader, ReplyRules, ResponseKind},
 };
 use std::sync::Arc;
@@ -134,6 +137,9 @@ pub fn note(mut findings: Findings, exchange: &mut Exchange) {
         if findings.have_resources_changed {
             profile.list_changes.note_resources();
         }
+    }
+    for task in &findings.ended_tasks {
+        detached::note_announced_end(&exchange.decision, task);
     }
     for (kind, result) in std::mem::take(&mut findings.definitions) {
         let decision = &exchange.decision;

@@ -177,6 +177,27 @@ pub async fn check_stops(
     Ok(())
 }
 
+/// Tells the nodes that follow a task that its server has announced its end. Its client may never
+/// ask for it again.
+pub fn note_announced_end(decision: &Decision, task: &str) {
+    let shared = decision.shared();
+    let permits = shared
+        .in_flight
+        .conclusions_of_grants
+        .of(&decision.caller.grant.id);
+    if let Some(permit) = permits.try_take(shared.bounds().calls_grant) {
+        let claims = decision.claims();
+        let claim = task_claim(decision, &decision.task_name(task));
+        spawn_local(async move {
+            if claims.detached_tool(&claim).await.is_some() {
+                // The result has not been fetched, so a stop of the tool must still deny it.
+                claims.conclude_by_cut(&claim).await;
+            }
+            drop(permit);
+        });
+    }
+}
+
 impl Exchange {
     /// Acts on a reply that begins a task, or that tells how an earlier call has ended.
     #[inline(never)]

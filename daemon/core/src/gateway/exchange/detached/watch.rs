@@ -15,10 +15,15 @@ use crate::{
     },
     servers::{
         sessions::{Claims, CutStanding, Registration},
-        upstream::{Context, Error, client::Client, duplex::message::cancel},
+        upstream::{Context, Error, client::Client, duplex::message::cancel, messages::Messages},
     },
 };
-use proto::audit::Record;
+use proto::{
+    audit::Record,
+    mcp::{self, Era},
+    scan::Object,
+};
+use serde_json::json;
 use std::{
     future::poll_fn,
     rc::Rc,
@@ -188,7 +193,10 @@ impl DetachedCall {
             client, context, ..
         } = self;
         match &self.handle {
-            ServerHandle::Task(task) => client.cancel_task(task, context).await,
+            ServerHandle::Task(task) => match client.cancel_task(task, context).await {
+                Err(_) if self.is_purged(task).await.unwrap_or(false) => Ok(false),
+                cancelled => cancelled,
+            },
             // The id could be that of another grant's request.
             ServerHandle::Request(_) if !client.has_state() => {
                 Err(Error::broken("the server has no session"))
@@ -202,6 +210,27 @@ impl DetachedCall {
                     .ok_or_else(|| Error::broken(format!("the server answered {status}")))
             }
         }
+    }
+
+    /// Whether the server no longer knows a task. It may purge one that has ended or expired, and
+    /// then answers `tasks/get` with "invalid params".
+    async fn is_purged(&self, task: &str) -> Result<bool, Error> {
+        let Self {
+            client, context, ..
+        } = self;
+        let mut params = json!({ "taskId": task });
+        if client.era() == Era::Modern {
+            params["_meta"][mcp::META_VERSION] = client.version.into();
+            params["_meta"][mcp::META_CAPABILITIES]["extensions"][mcp::TASKS_EXTENSION] = json!({});
+        }
+        let request = mcp::request(&clock::message_id().to_string(), "tasks/get", &params);
+        let reply = client
+            .send(client.call(&request, context)?, context)
+            .await?;
+        let mut messages = Messages::of(reply, context.bounds.reply_bytes, context.budget());
+        let response = messages.response().await?.unwrap_or_default();
+        let response = Object::read(&response).unwrap_or_default();
+        Ok(response.child("error").get("code") == Some(b"-32602"))
     }
 
     /// Gives the cancellation a line of its own, under the call's tool.
