@@ -56,6 +56,41 @@ fn a_call_that_outlasts_the_drain_is_recorded_as_cut() {
 }
 
 #[test]
+fn a_subscription_gets_its_closing_result_at_either_endpoint() {
+    let upstream = upstream();
+    let token = new_token();
+    let more = "bounds:\n  drain_delay: 10ms\n";
+    let gate = Gate::before(&upstream, &allow(), &[("g", &token, "p")], more);
+    let method = "subscriptions/listen";
+    let wanted = json!({ "notifications": { "toolsListChanged": true } });
+    let request = Client::modern_body(method, wanted);
+    let headers = [
+        ("MCP-Protocol-Version", "2026-07-28"),
+        ("Mcp-Method", method),
+    ];
+    let streams = ["s", ""].map(|endpoint| {
+        let client = gate.client(endpoint, &token);
+        let mut stream = calls::Open::new(&client, "POST", &headers, &request.to_string());
+        assert_eq!(
+            stream.next()["method"],
+            "notifications/subscriptions/acknowledged"
+        );
+        stream
+    });
+    gate.signal(Signal::TERM);
+    for mut stream in streams {
+        let last = std::iter::from_fn(|| stream.data()).last();
+        let last: serde_json::Value = last.unwrap_or_default().parse().unwrap_or_default();
+        let meta = json!({ "io.modelcontextprotocol/subscriptionId": request["id"] });
+        assert_eq!(
+            last["result"],
+            json!({ "resultType": "complete", "_meta": meta })
+        );
+        assert_eq!(last["id"], request["id"]);
+    }
+}
+
+#[test]
 fn ctrl_c_does_not_wait_for_a_load_balancer() {
     let _simulation = Simulation::start();
     let (upstream, token) = (upstream(), new_token());

@@ -93,6 +93,7 @@ const GATEWAY: &[&str] = &[
     "send/pass",
     "send/forward",
     "send/initialize",
+    "send/param_headers",
     "reply/relay",
     "reply/body",
     "reply/stream",

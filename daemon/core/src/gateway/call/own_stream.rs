@@ -10,7 +10,7 @@ use crate::{
         decide,
         reply::{
             body::{ResponseBody, event_stream},
-            stream::KEEP_ALIVE,
+            stream::{FINAL_EVENT_WAIT, KEEP_ALIVE, graceful_end},
         },
         request::{
             context::RequestContext,
@@ -49,6 +49,7 @@ pub fn open<F: Future<Output = ()> + 'static>(
     let filling = Box::pin(fill(out.clone()));
     let shared = shared.clone();
     let caller = context.caller.clone();
+    let subscription_id = context.subscription_id.clone();
     spawn_local(async move {
         let (mut views, mut phases) = (shared.views.subscribe(), shared.drain.subscribe());
         let watching = async {
@@ -66,7 +67,12 @@ pub fn open<F: Future<Output = ()> + 'static>(
             () = filling => {}
             () = watching => {}
             () = sleep(life) => {}
-            () = Drain::reached(&mut phases, Phase::Stopping) => {}
+            () = Drain::reached(&mut phases, Phase::Stopping) => {
+                if let Some(id) = &subscription_id {
+                    let closing = out.send(Ok(graceful_end(id).into()));
+                    let _ = Box::pin(tokio::time::timeout(FINAL_EVENT_WAIT, closing)).await;
+                }
+            }
         }
         recorder.complete();
         drop(permit);

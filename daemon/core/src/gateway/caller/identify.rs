@@ -102,6 +102,8 @@ pub fn identify(
         permit,
         batch_index: None,
         lister: connection.via.map(|via| via.lister).unwrap_or_default(),
+        lacks_param_headers: false,
+        subscription_id: None,
         clearance: None,
         facts: None,
     });

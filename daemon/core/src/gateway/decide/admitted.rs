@@ -188,6 +188,11 @@ impl Admitted {
 
         let body = admitted.edited(message, binding, admission.is_counted, recorder)?;
         let mut call = admitted.call(context, message, body, param_source)?;
+        if param_source == ParamSource::Gateway {
+            let marks =
+                outgoing::add_param_headers(&worker.shared, caller, envelope, &mut call.headers);
+            admitted.resources.param_marks = Some(marks);
+        }
         if let Some(trace) = recorder.trace() {
             trace.carry_on(&mut call.headers);
         }
@@ -421,9 +426,8 @@ impl Admitted {
         if param_source == ParamSource::Client {
             outgoing::pass_param_headers(decision, envelope, &context.headers, &mut headers);
         }
-        if param_source == ParamSource::Gateway {
-            outgoing::add_param_headers(decision.shared(), caller, envelope, &mut headers);
-        } else if decision.calls_tool && decision.era == Era::Modern && message.target.is_bridge() {
+        let has_own_headers = decision.era == Era::Modern && param_source != ParamSource::Gateway;
+        if decision.calls_tool && has_own_headers && message.target.is_bridge() {
             outgoing::check_param_headers(decision, envelope, &headers)?;
         } else if caller.is_member && envelope.method.starts_with("tasks/") {
             let own = mcp::mirrored_name(envelope);

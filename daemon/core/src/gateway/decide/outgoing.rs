@@ -23,6 +23,7 @@ use crate::{
         upstream::{Call, Connection, Context, bridge::Requester, client::Client},
     },
 };
+use foldhash::quality::FixedState;
 use proto::{
     generation::{Generation, OWN_STREAM},
     http1::{Field, FieldName, Fields},
@@ -34,7 +35,7 @@ use proto::{
     policy::Policy,
     scan::{self, Envelope, Sender, Value, value::Type},
 };
-use std::{rc::Rc, time::Duration};
+use std::{hash::BuildHasher, rc::Rc, time::Duration};
 use tokio::time::timeout;
 
 /// How long a call waits for the schema by which its client's headers are checked.
@@ -272,7 +273,7 @@ pub enum ParamSource {
     #[default]
     Nobody,
     Client,
-    /// The client is Legacy, or a rule has changed its arguments.
+    /// The client is Legacy or cannot send them, or a rule has changed its arguments.
     Gateway,
 }
 
@@ -284,8 +285,8 @@ pub struct ParamPlan {
 }
 
 impl ParamPlan {
-    /// Lists the server's tools. A call that has its client's headers can do without the list, so
-    /// it waits only briefly, and not at all after a list that did not help.
+    /// Lists the server's tools, except after a list that did not help. A call that has its
+    /// client's headers can do without the list, so it waits only briefly.
     pub(super) async fn learn_schema(
         &self,
         worker: &Worker,
@@ -294,15 +295,19 @@ impl ParamPlan {
         connection: &Connection,
         access: &Access<'_>,
     ) {
+        if worker.shared.sessions.has_just_missed_schema(access) {
+            return;
+        }
+        let wait = if self.source == ParamSource::Gateway {
+            access.bounds.list_wait
+        } else {
+            SCHEMA_WAIT
+        };
         let context = access.context();
         let listing = learn_tools(worker, caller, connection, &context);
-        if self.source == ParamSource::Gateway {
-            listing.await;
-        } else if !worker.shared.sessions.has_just_missed_schema(access) {
-            let is_late = timeout(SCHEMA_WAIT, listing).await.is_err();
-            if is_late || with_declared(&worker.shared, caller, call, |_| ()).is_none() {
-                worker.shared.sessions.note_missed_schema(access);
-            }
+        let is_late = timeout(wait, listing).await.is_err();
+        if is_late || with_declared(&worker.shared, caller, call, |_| ()).is_none() {
+            worker.shared.sessions.note_missed_schema(access);
         }
     }
 }
@@ -319,13 +324,11 @@ pub fn plan_param_headers(
         return ParamPlan::default();
     }
     let is_edited = (message.prepared).is_some_and(|prepared| prepared.has_new_arguments);
-    if message.target.translates(era) || is_edited && era == Era::Modern {
-        return match with_declared(shared, &context.caller, call, <[_]>::len) {
-            Some(0) => ParamPlan::default(),
-            declared => ParamPlan {
-                source: ParamSource::Gateway,
-                needs_list: declared.is_none(),
-            },
+    let lacks_headers = is_edited || context.lacks_param_headers;
+    if message.target.translates(era) || lacks_headers && era == Era::Modern {
+        return ParamPlan {
+            source: ParamSource::Gateway,
+            needs_list: with_declared(shared, &context.caller, call, |_| ()).is_none(),
         };
     }
     let sent = || params::sent(&context.headers);
@@ -386,16 +389,29 @@ fn repeats_some_argument(field: Field<'_>, arguments: Value<'_>) -> bool {
     is_repeated && members.is_empty()
 }
 
-/// Adds the `Mcp-Param-*` headers of a call whose client cannot know them.
+/// Adds the `Mcp-Param-*` headers of a call whose client cannot know them, and returns the digest
+/// of the marks that it has gone by.
 pub fn add_param_headers(
     shared: &SharedState,
     caller: &Caller,
     call: &Envelope<'_>,
     headers: &mut Fields,
-) {
-    with_declared(shared, caller, call, |declared| {
-        params::add(declared, call, headers)
+) -> u64 {
+    let digest = with_declared(shared, caller, call, |declared| {
+        params::add(declared, call, headers);
+        digest_of(declared)
     });
+    digest.unwrap_or_else(|| digest_of(&[]))
+}
+
+/// The digest of the marks that a tool has in the latest list. `None`: no list has shown that tool.
+pub fn digest_of_marks(shared: &SharedState, caller: &Caller, tool: &str) -> Option<u64> {
+    let snapshot = caller.any_snapshot(&shared.catalog);
+    Some(digest_of(snapshot.of_account(tool)?.param_headers()))
+}
+
+fn digest_of(marks: &[ParamHeader]) -> u64 {
+    FixedState::default().hash_one(marks)
 }
 
 /// Rejects a Modern call whose `Mcp-Param-*` headers are wrong, in the place of a server that does not get them.

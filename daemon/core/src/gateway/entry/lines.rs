@@ -272,7 +272,7 @@ impl LineFront {
         let key = message.request_id().and_then(RequestKey::read);
         let headers = match is_command {
             true => Fields::default(),
-            false => self.headers(message),
+            false => Self::headers(message),
         };
         let undecided = self.undecided.subscribe();
         let front = self.clone();
@@ -300,7 +300,7 @@ impl LineFront {
     }
 
     /// The headers in which a request of 2026-07-28 repeats parts of its body.
-    fn headers(&self, message: &Envelope<'_>) -> Fields {
+    fn headers(message: &Envelope<'_>) -> Fields {
         let mut headers = Fields::default();
         let Some(version) = &message.meta_version else {
             return headers;
@@ -313,14 +313,6 @@ impl LineFront {
         add_header(&mut headers, FieldName::McpMethod.as_str(), message.method);
         if let Some(name) = mcp::mirrored_name(message) {
             add_header(&mut headers, FieldName::McpName.as_str(), &name);
-        }
-        if message.method == "tools/call" {
-            outgoing::add_param_headers(
-                &self.worker.shared,
-                &self.caller.caller,
-                message,
-                &mut headers,
-            );
         }
         headers
     }
@@ -352,6 +344,7 @@ impl LineFront {
         headers
             .iter()
             .for_each(|field| context.headers.append(field));
+        context.lacks_param_headers = self.client.command.is_none();
         account::bind(&mut context);
         let recorder = Recorder::begin(&self.worker, &mut context, &Method::POST).await;
         let Some(report) = recorder.report().cloned() else {

@@ -34,6 +34,8 @@ pub struct CallResources {
     pub in_session: Option<RequestInFlight>,
     /// Until the reply to a call that is expected to begin a task.
     pub beginning: Option<Box<Registration>>,
+    /// A digest of the schema's marks, if the gateway has made the call's `Mcp-Param-*` headers.
+    pub param_marks: Option<u64>,
     /// Keeps the caller's marks alive.
     pub working: Option<Box<Working>>,
     pub permits: SmallVec<[Permit; 4]>,

@@ -20,7 +20,7 @@ mod single;
 
 use super::{
     call::{self, Request, reject},
-    decide,
+    decide::{self, outgoing::LISTEN},
     reply::body::{ResponseBody, respond},
     request::{
         context::RequestContext,
@@ -178,6 +178,10 @@ pub async fn message(
         }
         unrouted => unrouted.map(drop),
     };
+    if message.method == LISTEN {
+        context.subscription_id = message.request_id().map(Box::from);
+    }
+    let members = Members::new(worker, context, &client);
     rarely(|| answer(&members, &message, &body, &protocol, unrouted, recorder)).await
 }
 

@@ -100,6 +100,8 @@ pub async fn send(
     headers::rename(&mut context.headers, name.as_deref());
     if is_unwrapped {
         recorder.message(&message, context.batch_index);
+        context.lacks_param_headers = true;
+        // Another node that has the server's connection checks them like a client's.
         outgoing::add_param_headers(shared, &context.caller, &message, &mut context.headers);
     }
     recorder.renamed(&message);

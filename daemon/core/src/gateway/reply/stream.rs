@@ -9,6 +9,8 @@ mod interrupts;
 mod waits;
 
 pub use bridge_changes::BridgeChanges;
+pub use changes::graceful_end;
+pub use end::FINAL_EVENT_WAIT;
 pub use framing::Framing;
 
 use super::inspect::{self, ReadAside};
@@ -30,8 +32,8 @@ use crate::{
 };
 use account::AccountWatch;
 use bytes::Bytes;
-use changes::{Reevaluation, graceful_end, reevaluate, reevaluate_if_stale};
-use end::{DRAINED, End, FINAL_EVENT_WAIT, GONE};
+use changes::{Reevaluation, reevaluate, reevaluate_if_stale};
+use end::{DRAINED, End, GONE};
 use interrupts::{Interrupt, Interrupts};
 use proto::replies::{Reader, Reading};
 use std::{
@@ -147,7 +149,7 @@ impl Relay {
                 Interrupt::Deadline => return End::TooLate,
                 Interrupt::Drained => {
                     if let ExchangeKind::Listen { .. } = exchange.decision.kind {
-                        let end = graceful_end(&exchange.decision);
+                        let end = graceful_end(exchange.decision.id.as_deref().unwrap_or_default());
                         let _ = timeout(FINAL_EVENT_WAIT, self.send(end.into())).await;
                     }
                     return End::Closed(DRAINED);

@@ -60,6 +60,10 @@ pub struct RequestContext {
     pub batch_index: Option<u32>,
     /// For whom the gateway sends this, if it is a Modern request of its own.
     pub lister: Lister,
+    /// Its client cannot send `Mcp-Param-*` headers, because it has no HTTP or uses `call_tool`.
+    pub lacks_param_headers: bool,
+    /// The id of a `subscriptions/listen` whose stream the gateway fills itself, JSON text.
+    pub subscription_id: Option<Box<[u8]>>,
     /// What people have approved, for the one decision that follows a wait.
     pub clearance: Option<Box<Clearance>>,
     /// `None`: nothing had to be found out.
@@ -152,6 +156,8 @@ impl RequestContext {
             permit: None,
             batch_index: None,
             lister: Lister::Modern,
+            lacks_param_headers: false,
+            subscription_id: None,
             clearance: None,
             facts: None,
         })

@@ -1,6 +1,6 @@
 //! Stage 5: an [`Admitted`] message goes to its server; nothing else can.
 
-use super::initialize::initialize;
+use super::{initialize::initialize, param_headers};
 use crate::{
     base::{
         heap::{apart, rarely},
@@ -8,8 +8,8 @@ use crate::{
         tasks::spawn_local,
     },
     gateway::{
+        decide::Admitted,
         decide::reply_rules,
-        decide::{Admitted, outgoing},
         exchange::{
             Decision, Exchange, ExchangeKind, Outgoing, affinity, detached::TaskRole,
             unless_abandoned,
@@ -250,7 +250,7 @@ async fn send(
     }
     let upstreams = &worker.upstreams;
     let user = (&decision.caller.bytes).into();
-    let (connection, reply) = match exchange.resources.outgoing.take() {
+    let (connection, mut reply) = match exchange.resources.outgoing.take() {
         Some(Outgoing::Call(connection, call)) => {
             let reply = connection
                 .call_for(user, upstreams, call, bounds, may_have_arrived)
@@ -276,10 +276,14 @@ async fn send(
         }
     };
     let status = reply.status;
-    if (may_be_mismatch(status)
+    let mut is_unexecuted = (may_be_mismatch(status)
         || decision.session.is_none() && decision.id.is_some() && may_be_sse(status))
-        && rarely(|| is_mismatch(decision, &connection, &reply)).await
-    {
+        && rarely(|| is_mismatch(decision, &connection, &reply)).await;
+    if status == StatusCode::BAD_REQUEST && !is_unexecuted {
+        is_unexecuted =
+            rarely(|| param_headers::are_outdated(exchange, &connection, &mut reply)).await?;
+    }
+    if is_unexecuted {
         if let Some(slot) = first_in {
             slot.undo_presumed_call();
         }
@@ -322,16 +326,7 @@ async fn is_mismatch(decision: &Decision, connection: &Connection, reply: &Reply
         }
         access.profile.probe(access.server, &access.context()).await;
         let learned = access.profile.learned();
-        let is_mismatch = learned.is_some_and(|learned| learned.rejects_modern == Some(status));
-        if !is_mismatch
-            && decision.path.is_translated
-            && decision.calls_tool
-            && status == StatusCode::BAD_REQUEST
-        {
-            // The tool may need other `Mcp-Param-*` headers now.
-            outgoing::learn_tools(worker, &decision.caller, connection, &access.context()).await;
-        }
-        return is_mismatch;
+        return learned.is_some_and(|learned| learned.rejects_modern == Some(status));
     };
     let is_lost =
         status != StatusCode::METHOD_NOT_ALLOWED && client.is_lost(reply, &access.context()).await;

@@ -9,22 +9,20 @@ use crate::{
     servers::upstream::messages::event,
 };
 use proto::{
+    mcp,
     policy::Policy,
     replies::{ReplyRules, ResponseKind},
 };
 
-fn subscription_id(decision: &Decision) -> String {
-    let id = decision.id.as_deref().map(String::from_utf8_lossy);
-    let id = id.unwrap_or_default();
+fn subscription_id(id: &[u8]) -> String {
+    let id = String::from_utf8_lossy(id);
     format!(r#""_meta":{{"io.modelcontextprotocol/subscriptionId":{id}}}"#)
 }
 
 /// The result that ends a subscription in order (MCP 2026-07-28, subscriptions, "Graceful Closure").
-pub fn graceful_end(decision: &Decision) -> Vec<u8> {
-    let id = decision.id.as_deref().map(String::from_utf8_lossy);
-    let (id, meta) = (id.unwrap_or_default(), subscription_id(decision));
-    let result = format!(r#"{{"resultType":"complete",{meta}}}"#);
-    event(format!(r#"{{"jsonrpc":"2.0","id":{id},"result":{result}}}"#).as_bytes())
+pub fn graceful_end(id: &[u8]) -> Vec<u8> {
+    let result = format!(r#"{{"resultType":"complete",{}}}"#, subscription_id(id));
+    event(&mcp::result(id, result))
 }
 
 /// The events with which a session's own stream begins after the session was renewed.
@@ -130,7 +128,8 @@ pub fn reevaluate(exchange: &mut Exchange) -> Reevaluation {
     let params = match &decision.kind {
         ExchangeKind::Stream { .. } => String::new(),
         ExchangeKind::Listen { tools: true } => {
-            format!(r#","params":{{{}}}"#, subscription_id(decision))
+            let id = decision.id.as_deref().unwrap_or_default();
+            format!(r#","params":{{{}}}"#, subscription_id(id))
         }
         ExchangeKind::Listen { tools: false }
         | ExchangeKind::Initialize

@@ -18,7 +18,7 @@ use std::time::Duration;
 use tokio::time::timeout;
 
 /// For the event that ends a stream, where the client may not be reading.
-pub(super) const FINAL_EVENT_WAIT: Duration = Duration::from_secs(1);
+pub const FINAL_EVENT_WAIT: Duration = Duration::from_secs(1);
 
 pub(super) const DRAINED: &str = "The gateway stopped before the answer";
 pub(super) const GONE: &str = "The grant or its access to this server ended before the answer: the call may have been executed";
