@@ -9,8 +9,10 @@ mod capabilities;
 mod definition;
 mod headers;
 pub mod merged;
+mod offers;
 pub mod overrides;
 pub mod params;
+pub mod skills;
 
 pub use crate::mcp_names::{
     LEGACY, META_CAPABILITIES, META_VERSION, MODERN, Sent, VERSIONS, known_method, knows_method,
@@ -18,6 +20,7 @@ pub use crate::mcp_names::{
 };
 pub use capabilities::{APPS_EXTENSION, Capabilities, Description, TASKS_EXTENSION, own_info};
 pub use definition::DefinitionKind;
+pub use offers::PassedMethods;
 
 pub use headers::{decode_header, encode_header, names_argument, repeats};
 

@@ -1,5 +1,6 @@
 //! MCP's names: the versions, the keys of `_meta`, and the closed table of methods that a client may send in each
-//! version (its `schema.ts`: `ClientRequest`, `ClientNotification`; the tasks extension, SEP-2663).
+//! version (its `schema.ts`: `ClientRequest`, `ClientNotification`; the tasks extension, SEP-2663;
+//! the Skills extension, SEP-2640).
 //!
 //! The scanner and the rules in [`crate::mcp`] both need them, so they are below both; `mcp` exports them.
 
@@ -23,6 +24,11 @@ pub const LEGACY: &[&str] = &[V4, V3, V2];
 pub const META_VERSION: &str = "io.modelcontextprotocol/protocolVersion";
 /// The key of `_meta` that every modern request must have beside it.
 pub const META_CAPABILITIES: &str = "io.modelcontextprotocol/clientCapabilities";
+
+/// The methods of the Skills extension.
+pub const SKILLS_LIST: &str = "skills/list";
+pub const SKILLS_GET: &str = "skills/get";
+pub const DIRECTORY_READ: &str = "resources/directory/read";
 
 const V1: &str = "2024-11-05";
 const V2: &str = "2025-03-26";
@@ -54,6 +60,10 @@ const TABLE: &[(&str, Sent, &str, &str)] = &[
     ("tasks/result", Request, V4, V4),
     ("tasks/update", Request, V5, V5),
     ("tools/list", Request, V1, V5),
+    // Skills are specified for 2026-07-28, but servers also offer them in sessions.
+    (SKILLS_LIST, Request, V1, V5),
+    (SKILLS_GET, Request, V1, V5),
+    (DIRECTORY_READ, Request, V1, V5),
     ("notifications/cancelled", Notification, V1, V5),
     ("notifications/initialized", Notification, V1, V4),
     ("notifications/progress", Notification, V1, V4),
@@ -67,6 +77,15 @@ pub fn knows_method(version: &str, method: &str) -> bool {
         && TABLE
             .iter()
             .any(|&(name, _, first, last)| name == method && (first..=last).contains(&version))
+}
+
+/// The method for resources that tells what this method of the Skills extension does.
+pub fn same_for_resources(method: &str) -> Option<&'static str> {
+    match method {
+        SKILLS_LIST | DIRECTORY_READ => Some("resources/list"),
+        SKILLS_GET => Some("resources/read"),
+        _ => None,
+    }
 }
 
 /// Whether the method is a request or a notification; `None` if no version has it.

@@ -24,6 +24,7 @@ mod message;
 mod rules;
 mod screen;
 mod size;
+mod skills;
 mod suggestions;
 #[cfg(test)]
 mod tests;
@@ -231,7 +232,10 @@ impl Awaited<'_> {
         let (needs_all, is_noted) = self.rules.map_or((false, false), |rules| {
             (
                 self.screens() || self.edits_lists() && !self.has_failed(),
-                rules.notes_definitions || rules.screens() || rules.makes_private(),
+                rules.notes_definitions
+                    || rules.screens()
+                    || rules.makes_private()
+                    || rules.passed_methods.is_some(),
             )
         });
         if is_filtered || needs_all || is_read && !self.has_failed() {
@@ -255,6 +259,7 @@ impl Awaited<'_> {
     fn edits_lists(&self) -> bool {
         self.rules.is_some_and(|rules| match rules.response {
             ResponseKind::Definitions => rules.guards_lists() || rules.edits_definitions,
+            ResponseKind::Skills => rules.has_sections || self.screens(),
             ResponseKind::Unknown => self.request == RequestKind::Stream && rules.guards_lists(),
             ResponseKind::Suggestions(_) => rules.has_sections,
             ResponseKind::Of(..) | ResponseKind::OfTask(_) => false,

@@ -99,6 +99,33 @@ fn a_server_of_either_era_sees_the_extensions_of_a_client_of_either() {
 }
 
 #[test]
+fn a_server_sees_that_a_client_can_run_its_requests_as_tasks() {
+    let capabilities = json!({
+        "sampling": {}, "extensions": { "com.example/x": {} },
+        "tasks": { "list": {}, "cancel": {}, "requests": { "sampling": { "createMessage": {} } } },
+    });
+    let expected = capabilities.clone();
+    let server = played(false, move |asked| match asked.method {
+        "tools/list" => asked.result(tools((asked.capabilities == expected).then_some("later"))),
+        "tools/call" => asked.text(asked.capabilities == expected),
+        _ => asked.raw("405 No", ""),
+    });
+    let (gate, token) = gate(&json!({ "s": server.entry() }), "");
+    let mut client = gate.client("", &token);
+    let hello = json!({ "protocolVersion": "2025-11-25", "capabilities": capabilities });
+    let greeted = client.legacy("initialize", hello);
+    client.session = greeted.header("mcp-session-id").map(String::from);
+    assert_eq!(
+        calls::names(&client.legacy("tools/list", json!({}))),
+        ["s_later"]
+    );
+    assert_eq!(
+        text(&client.legacy_call("s_later", json!({})).message()),
+        "true"
+    );
+}
+
+#[test]
 fn a_task_is_fetched_from_its_server_in_either_era_and_by_its_grant_alone() {
     let _simulation = Simulation::start();
     for is_modern in [true, false] {

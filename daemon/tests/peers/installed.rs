@@ -27,6 +27,7 @@ enum Set {
     PythonModern,
     Otlp,
     FastMcp,
+    Skills,
 }
 
 impl Set {
@@ -38,6 +39,7 @@ impl Set {
             Set::PythonModern => ("requirements-modern.txt", "python-modern"),
             Set::Otlp => ("requirements-otlp.txt", "otlp"),
             Set::FastMcp => ("requirements-fastmcp.txt", "fastmcp"),
+            Set::Skills => ("requirements-skills.txt", "skills"),
         }
     }
 }
@@ -295,6 +297,13 @@ pub fn flux_pro() -> String {
 pub fn fastmcp_cart() -> Command {
     let mut command = Command::new(installed(Set::FastMcp).join("bin/python"));
     command.arg(sources().join("cart.py"));
+    command
+}
+
+/// The command that runs `tests/peers/skills.py`, a server or a client of FastMCP.
+pub fn fastmcp_skills() -> Command {
+    let mut command = Command::new(installed(Set::Skills).join("bin/python"));
+    command.arg(sources().join("skills.py"));
     command
 }
 

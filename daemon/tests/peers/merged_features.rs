@@ -1,7 +1,16 @@
-//! Resources of commands at `/mcp`.
+//! Resources of commands at `/mcp`, and skills on every way.
 
+use crate::installed::fastmcp_skills;
 use serde_json::json;
-use support::{calls::askable, played::played, setups::merged_lists::gate};
+use support::{
+    Gate,
+    calls::{askable, command},
+    eventually, free_port, new_token,
+    piped::Piped,
+    played::played,
+    setups::{merged_lists::gate, rules::policy},
+    tollgate_binary,
+};
 
 #[test]
 fn a_resource_is_read_from_the_server_that_lists_it_or_has_linked_to_it() {
@@ -45,4 +54,55 @@ fn a_resource_is_read_from_the_server_that_lists_it_or_has_linked_to_it() {
         ],
         ["/a", "/b"]
     );
+}
+
+#[test]
+fn fastmcp_loads_a_skill_and_cannot_list_one_that_the_policy_denies() {
+    let port = free_port();
+    let _server = Piped::start(fastmcp_skills().args(["serve", &port.to_string()]));
+    eventually("FastMCP listens", || {
+        std::net::TcpStream::connect(("127.0.0.1", port)).is_ok()
+    });
+    let url = format!("http://127.0.0.1:{port}/mcp");
+    let denied = json!({ "deny_if": [{ "conditions": [] }] });
+    let policy = policy(json!({
+        "all_tools": { "mask": [{ "find": ["card", "secrets"] }] },
+        "resources": { "default": "allow", "uris": {
+            "skill://payroll/*": denied, "skill://refunds/scripts/*": denied,
+        } },
+    }));
+    let token = new_token();
+    let gate = Gate::start(&format!(
+        "servers: {}\npolicies: {}\ngrants: {}\n",
+        json!({ "shop": { "url": url }, "other": command() }),
+        json!({ "p": { "inline": policy } }),
+        json!([{ "id": "g", "token_sha256": token.sha256, "servers": { "shop": "p", "other": "p" } }]),
+    ));
+    let file = gate.path("policy.json");
+    std::fs::write(&file, policy.to_string()).unwrap();
+    let at = |path| json!({ "url": format!("http://{}{path}", gate.address), "token": token.text });
+    let state = gate.path("state");
+    let wrap = json!([
+        tollgate_binary(),
+        "wrap",
+        "-c",
+        file,
+        "--state",
+        state,
+        "--upstream",
+        url
+    ]);
+    let targets = [at("/mcp/shop"), at("/mcp"), json!({ "command": wrap })];
+
+    let mut client = Piped::start(fastmcp_skills().arg("load").env("HOME", gate.dir.path()));
+    client.send(json!(targets));
+    drop(client.child.stdin.take());
+    for target in targets {
+        let seen = client.receive();
+        assert_eq!(seen["listed"], json!(["cards", "refunds"]), "{target}");
+        assert_eq!(seen["refunds"], json!(["SKILL.md", "forms/a.md"]), "{seen}");
+        assert!(seen["payroll"].is_string(), "{seen}");
+        let refusal = seen["cards"].as_str().unwrap_or_default();
+        assert!(refusal.contains("a mask would change"), "{seen}");
+    }
 }

@@ -2,16 +2,19 @@
 
 use super::{Caller, Subject, WithoutRefusals, target_of};
 use crate::{
+    mcp::skills::{DIRECTORY_READ, SKILLS_GET},
     policy::{Denial, Policy, TargetKind, ToolCall, Usage, Verdict},
     scan::{Envelope, Value, splice::spelled_like},
 };
 
-pub(super) const METHODS: [&str; 5] = [
+pub(super) const METHODS: [&str; 7] = [
     "resources/read",
     "prompts/get",
     "resources/subscribe",
     "subscriptions/listen",
     "completion/complete",
+    SKILLS_GET,
+    DIRECTORY_READ,
 ];
 
 #[inline(never)]
@@ -59,7 +62,8 @@ pub(super) fn admit<'a>(
     }
 }
 
-/// The denial of a subscription or a completion that names something which is always denied, under any spelling of its keys.
+/// The denial of a request that does not read what it names, such as a subscription, if that is
+/// always denied. Any spelling of its keys counts.
 fn closure<'a>(message: &Envelope<'_>, policy: &'a Policy) -> Option<Denial<'a>> {
     let params = Value::new(message.params.unwrap_or(b"{}"));
     let (resources, prompts) = (
@@ -69,6 +73,8 @@ fn closure<'a>(message: &Envelope<'_>, policy: &'a Policy) -> Option<Denial<'a>>
     let of_uri = |uri: Value<'_>| resources?.closure(&uri.as_str().unwrap_or_default());
     match message.method {
         "resources/subscribe" => spelled_like(params, "uri").find_map(of_uri),
+        SKILLS_GET => resources?.closure(message.uri.as_deref().unwrap_or_default()),
+        DIRECTORY_READ => resources?.directory_closure(message.uri.as_deref().unwrap_or_default()),
         "subscriptions/listen" => spelled_like(params, "notifications")
             .flat_map(|wanted| spelled_like(wanted, "resourceSubscriptions"))
             .flat_map(|uris| {

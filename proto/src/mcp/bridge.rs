@@ -4,6 +4,7 @@
 use super::{
     Capabilities, Description, META_CAPABILITIES, META_VERSION, MODERN,
     capabilities::{META_SERVER, own_info},
+    skills::{DIRECTORY_READ, SKILLS_GET},
 };
 use crate::scan::{self, Envelope, Object, Refusal, Sender};
 use memchr::memmem::Finder;
@@ -220,7 +221,9 @@ pub fn modern_response(response: &[u8], method: &str, server: &Description) -> V
         if response.get("result").is_some() {
             return response.edit("result", |result| {
                 result.set_text("resultType", "complete");
-                if method.ends_with("/list") || method == "resources/read" {
+                if method.ends_with("/list")
+                    || matches!(method, "resources/read" | SKILLS_GET | DIRECTORY_READ)
+                {
                     result.set("ttlMs", "0");
                     result.set_text("cacheScope", "private");
                 }

@@ -30,19 +30,29 @@ pub const APPS_EXTENSION: &str = "io.modelcontextprotocol/ui";
 /// Most bytes of the extensions that are kept of a client. They must fit into a session id.
 const EXTENSIONS_BYTES_MAX: usize = 320;
 
+/// The capability of 2025-11-25 by which a client runs a server's requests as tasks. No extension
+/// can have this name, which lacks a prefix.
+const CLIENT_TASKS: &str = "tasks";
+
 /// The requests of servers that a client can answer, and the extensions that it knows.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Capabilities {
     /// One for each of `PATHS`.
     pub bits: u8,
-    /// An object, JSON text.
+    /// An object, JSON text. It also has the capability `tasks`, for which no bits are left.
     pub extensions: Option<Arc<str>>,
 }
 
-/// The extensions that fit into `EXTENSIONS_BYTES_MAX`, in the client's order.
-fn extensions(declared: scan::Value<'_>) -> Option<Arc<str>> {
+/// The extensions that fit into `EXTENSIONS_BYTES_MAX`, in the client's order, and then `tasks`.
+fn extensions(capabilities: scan::Value<'_>) -> Option<Arc<str>> {
+    let declared = capabilities.get("extensions");
+    let declared = declared.iter().flat_map(scan::Value::members);
+    let tasks = capabilities.get(CLIENT_TASKS);
+    let all = declared
+        .filter(|(name, _)| name != CLIENT_TASKS)
+        .chain(tasks.map(|tasks| (CLIENT_TASKS.into(), tasks)));
     let (mut kept, mut bytes) = (Map::new(), 1);
-    for (name, settings) in declared.members() {
+    for (name, settings) in all {
         if name == TASKS_EXTENSION || settings.raw().len() > 4 * EXTENSIONS_BYTES_MAX {
             continue;
         }
@@ -78,7 +88,7 @@ impl Capabilities {
             .filter(|(_, path)| has(path) == Some(true));
         Self {
             bits: bits.map(|(bit, _)| 1 << bit).sum(),
-            extensions: declared.get("extensions").and_then(extensions),
+            extensions: extensions(declared),
         }
     }
 
@@ -137,8 +147,15 @@ impl Capabilities {
                 _ => json!({}),
             };
         }
-        if let Some(Ok(extensions)) = self.extensions.as_deref().map(serde_json::from_str) {
-            declared["extensions"] = extensions;
+        let kept = self.extensions.as_deref().map(serde_json::from_str);
+        if let Some(Ok(Value::Object(kept))) = kept {
+            for (name, settings) in kept {
+                if name == CLIENT_TASKS {
+                    declared[name] = settings;
+                } else {
+                    declared["extensions"][name] = settings;
+                }
+            }
         }
         declared
     }

@@ -309,7 +309,9 @@ impl Policy {
             Methods::All => return None,
             Methods::Allow(names, _) if always || names.find(method).is_some() => return None,
             Methods::Allow(_, rule) => rule,
-            Methods::Deny(names) => names.find(method)?,
+            Methods::Deny(names) => names
+                .find(method)
+                .or_else(|| names.find(crate::mcp_names::same_for_resources(method)?))?,
         };
         let message = format!(
             "The policy does not allow the method {}",

@@ -109,6 +109,16 @@ impl Policy {
             .find_map(|own| own.own_template_closure(template))
     }
 
+    /// The same for a directory. One that no entry names is open if something in it is.
+    pub fn directory_closure(&self, uri: &str) -> Option<Denial<'_>> {
+        let content = format!("{}/{{path}}", uri.trim_end_matches('/'));
+        self.each().find_map(|own| {
+            own.own_closure(uri).filter(|denial| {
+                denial.code != Code::Default || own.own_template_closure(&content).is_some()
+            })
+        })
+    }
+
     fn own_template_closure(&self, template: &str) -> Option<Denial<'_>> {
         let text = without_escapes(&uri::template_as_glob(template));
         let glob = Glob::new(&text);

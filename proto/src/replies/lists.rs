@@ -3,7 +3,7 @@
 use super::{
     Awaited, Reading,
     rules::{ReplyRules, ResponseKind},
-    suggestions,
+    skills, suggestions,
 };
 use crate::{
     mcp::{DefinitionKind, Era},
@@ -13,11 +13,12 @@ use crate::{
 use std::borrow::Cow;
 
 /// The member of a result that is a list, the member of an entry that names it, and what that name stands for.
-const LISTS: [(&str, &str, TargetKind); 4] = [
+const LISTS: [(&str, &str, TargetKind); 5] = [
     ("tools", "name", TargetKind::Tool),
     ("prompts", "name", TargetKind::Prompt),
     ("resources", "uri", TargetKind::Resource),
     ("resourceTemplates", "uriTemplate", TargetKind::Resource),
+    ("skills", "uri", TargetKind::Resource),
 ];
 
 /// Keeps a result's definitions for the pins, before anything is changed in them.
@@ -59,20 +60,26 @@ pub(super) fn edited(
         let (mut entries, mut is_changed) = (Vec::new(), false);
         for entry in list.elements() {
             let name = only_member(entry, name_key)?.and_then(|name| name.as_str());
-            let shown = name.and_then(|name| {
-                shown(
-                    entry.raw(),
-                    Target { kind, name: &name },
-                    name_key == "uriTemplate",
-                    rules,
-                    awaited,
-                )
-            });
+            let shown = if key == "skills" {
+                skills::shown(entry, rules, awaited)?
+            } else {
+                let is_template = name_key == "uriTemplate";
+                name.and_then(|name| {
+                    let target = Target { kind, name: &name };
+                    shown(entry.raw(), target, is_template, rules, awaited)
+                })
+            };
             is_changed |= !matches!(shown, Some(Cow::Borrowed(_)));
             entries.extend(shown);
         }
         if is_changed {
-            changes.push((key, Some([b"[", &entries.join(&b',')[..], b"]"].concat())));
+            changes.push((key, Some(array(&entries))));
+        }
+    }
+    if let Some(skill) = only_member(result, "skill")?.filter(|one| one.kind() == Type::Object) {
+        match skills::shown(skill, rules, awaited)? {
+            Some(Cow::Borrowed(_)) => {}
+            changed => changes.push(("skill", changed.map(Cow::into_owned))),
         }
     }
     let key = DefinitionKind::Instructions.key();
@@ -108,6 +115,10 @@ pub(super) fn edited(
     };
     Ok((!changes.is_empty())
         .then(|| Object::edited_valid(response, |response| response.edit("result", change))))
+}
+
+pub(super) fn array(elements: &[Cow<'_, [u8]>]) -> Vec<u8> {
+    [b"[", &elements.join(&b',')[..], b"]"].concat()
 }
 
 pub(super) fn only_member<'v>(
@@ -146,9 +157,19 @@ fn shown<'e>(
     let section = policy
         .filter(|_| rules.has_sections && target.kind != TargetKind::Tool)
         .and_then(|policy| policy.section(target.kind));
-    let closure = section.and_then(|section| match is_template {
-        true => section.template_closure(target.name),
-        false => section.closure(target.name),
+    let is_directory = || {
+        let media_type = Value::new(entry).get("mimeType");
+        target.kind == TargetKind::Resource
+            && media_type.and_then(|text| text.as_str()).as_deref() == Some("inode/directory")
+    };
+    let closure = section.and_then(|section| {
+        if is_template {
+            section.template_closure(target.name)
+        } else if is_directory() {
+            section.directory_closure(target.name)
+        } else {
+            section.closure(target.name)
+        }
     });
     let overrides = rules
         .overrides

@@ -232,6 +232,10 @@ fn response(
                 edited = lists::edited(edited.as_deref().unwrap_or(message.raw), rules, awaited)?
                     .or(edited);
             }
+            if let Some(passed) = &rules.passed_methods {
+                let response = edited.as_deref().unwrap_or(message.raw);
+                edited = passed.limit_capabilities(response).or(edited);
+            }
             if rules.makes_private() {
                 edited = private(message.raw, result).or(edited);
             }

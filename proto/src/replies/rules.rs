@@ -3,7 +3,11 @@
 use super::suggestions;
 use crate::{
     mask::{DeclaredHandles, FindCounts, Mask, MaskSide},
-    mcp::{DefinitionKind, overrides::ToolOverrides},
+    mcp::{
+        DefinitionKind, PassedMethods,
+        overrides::ToolOverrides,
+        skills::{DIRECTORY_READ, SKILLS_GET, SKILLS_LIST},
+    },
     policy::{
         Policy, Rating,
         ir::{ResultMax, Target, TargetKind},
@@ -35,6 +39,8 @@ pub enum ResponseKind {
     Unknown,
     /// Values for a template of resources. It has the request's `params`, unless they are too long.
     Suggestions(Option<Box<[u8]>>),
+    /// The entries of skills.
+    Skills,
 }
 
 impl ResponseKind {
@@ -60,8 +66,10 @@ impl ResponseKind {
                 | "tools/list"
                 | "prompts/list"
                 | "resources/list"
-                | "resources/templates/list",
+                | "resources/templates/list"
+                | DIRECTORY_READ,
             ) => Self::Definitions,
+            (None, SKILLS_LIST | SKILLS_GET) => Self::Skills,
             (None, _) => Self::Unknown,
         }
     }
@@ -83,6 +91,8 @@ pub struct ReplyRules {
     pub tools: Option<Arc<dyn DeclaredHandles + Send + Sync>>,
     pub overrides: Option<Arc<ToolOverrides>>,
     pub pins: Option<Arc<dyn AcceptedDefinitions + Send + Sync>>,
+    /// Set if the response has the server's capabilities.
+    pub passed_methods: Option<PassedMethods>,
     /// The daemon needs [`Findings::definitions`].
     pub notes_definitions: bool,
     /// Reads the result of a list for [`Policy::hides_by_risk`].
@@ -97,9 +107,10 @@ impl ReplyRules {
                 kind: TargetKind::Tool,
                 name,
             }),
-            ResponseKind::Definitions | ResponseKind::Unknown | ResponseKind::Suggestions(_) => {
-                None
-            }
+            ResponseKind::Definitions
+            | ResponseKind::Unknown
+            | ResponseKind::Suggestions(_)
+            | ResponseKind::Skills => None,
         };
         Self {
             own_masks: policy
@@ -116,6 +127,7 @@ impl ReplyRules {
             tools: None,
             overrides: None,
             pins: None,
+            passed_methods: None,
             notes_definitions: false,
             rate_tools: None,
             response,

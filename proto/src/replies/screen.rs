@@ -7,9 +7,9 @@ use super::{
 };
 use crate::{
     mask::{DeclaredHandles, Unsearchable, with_note},
-    mcp::{self, Era},
+    mcp::{self, Era, skills},
     policy::{Policy, RPC_DENIED, TargetKind},
-    scan::{Object, loose, repair},
+    scan::{Kind, Object, loose, repair},
 };
 
 /// What a message is to the request whose reply it came in.
@@ -37,13 +37,12 @@ pub(super) fn screened(
     let Some(policy) = awaited.policy else {
         return Ok(None);
     };
-    let is_result = || {
-        reading
-            .answer
-            .is_some_and(|(_, kind)| kind == crate::scan::Kind::Result)
-    };
-    if relation == Relation::Response && rules.response == ResponseKind::Definitions && is_result()
-    {
+    let is_result = || reading.answer.is_some_and(|(_, kind)| kind == Kind::Result);
+    let has_entries = matches!(
+        rules.response,
+        ResponseKind::Definitions | ResponseKind::Skills
+    );
+    if relation == Relation::Response && has_entries && is_result() {
         return Ok(None);
     }
     // Clients read a message that is not UTF-8, so it must be masked, withheld and cut as they would read it.
@@ -109,6 +108,12 @@ fn masked_and_cut(
         };
         return Ok(Some(withheld(response.id, is_tool, awaited.era, &why)));
     }
+    if masked.bytes.is_some()
+        && let Some(refusal) = refused_skill(message, "a mask would change", rules, awaited)
+    {
+        reading.findings().is_withheld = true;
+        return Ok(Some(refusal));
+    }
     let message = masked.bytes.as_deref().unwrap_or(message);
     let noted = masked.bytes.as_deref().map(with_note);
     let note_bytes = noted
@@ -128,6 +133,11 @@ fn masked_and_cut(
             && let Some(cut) = size::cut(&response, room, &rules.response, awaited.era)
         {
             reading.findings().cut = Some((max.rule.clone(), cut.missing_bytes));
+            if let Some(refusal) = refused_skill(message, "`result_max` would cut", rules, awaited)
+            {
+                reading.findings().is_withheld = true;
+                return Ok(Some(refusal));
+            }
             let noted = note_bytes.map(|_| with_note(&cut.response));
             return Ok(noted.or(Some(cut.response)));
         }
@@ -136,6 +146,28 @@ fn masked_and_cut(
         }
     }
     Ok(noted)
+}
+
+/// The error in the place of a skill's file that a rule would change. A client checks such a file
+/// against its digest, and could not tell its user why it differs. `None`: the message is no such
+/// file.
+fn refused_skill(
+    message: &[u8],
+    change: &str,
+    rules: &ReplyRules,
+    awaited: &Awaited<'_>,
+) -> Option<Vec<u8>> {
+    let ResponseKind::Of(TargetKind::Resource, uri) = &rules.response else {
+        return None;
+    };
+    let response = skills::is_file(uri).then(|| loose::read(message))??;
+    (response.kind == Kind::Result).then(|| {
+        let why = format!(
+            "{change} this file of a skill, which would then not match its digest. Change the \
+             file, or the policy's rule for it"
+        );
+        withheld(response.id, false, awaited.era, &why)
+    })
 }
 
 /// The response in the place of one that the client must not have. `why` ends a sentence.

@@ -101,6 +101,7 @@ pub(super) fn cut(
         ResponseKind::Unknown
         | ResponseKind::OfTask(_)
         | ResponseKind::Definitions
+        | ResponseKind::Skills
         | ResponseKind::Suggestions(_) => return None,
     };
     let (result, missing_bytes) = match shortened_with_structure(&result, whole.len(), bytes_max) {

@@ -15,6 +15,7 @@ mod masks;
 mod postures;
 mod settled;
 mod shown_risks;
+mod skills;
 
 use serde_json::Value;
 use support::setups::rules::policy;

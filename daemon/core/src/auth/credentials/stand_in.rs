@@ -57,6 +57,7 @@ impl Invitation {
             ("ping" | "logging/setLevel", ..) => return (result(id, json!({}), era), false),
             ("tools/list", ..) => return listed("tools", json!([self.tool()])),
             ("prompts/list", ..) => return listed("prompts", json!([])),
+            ("skills/list", ..) => return listed("skills", json!([])),
             ("resources/list", ..) => return listed("resources", json!([])),
             ("resources/templates/list", ..) => return listed("resourceTemplates", json!([])),
             (_, Some(url), Era::Modern) if bridge::may_ask(method) => {

@@ -181,6 +181,9 @@ impl Admitted {
         if view.rules.any || !calls_tool {
             let response = ResponseKind::of_request(envelope, target_of(envelope));
             reply_rules::apply(decision, progress, &binding.server, response);
+            if matches!(envelope.method, "initialize" | "server/discover") {
+                reply_rules::limit_capabilities(decision, progress, &binding.server);
+            }
         }
         if let Some(session) = decision.session_key().filter(|_| answers_user(envelope)) {
             decision.claims().note_open_questions(session, -1);

@@ -57,6 +57,32 @@ pub fn apply(
     progress.rules = Some(rules.into());
 }
 
+/// Lets the reader take out of a server's description what its client could not use.
+#[inline(never)]
+pub fn limit_capabilities(decision: &Decision, progress: &mut ReplyProgress, server: &Server) {
+    let sole_client = decision.shared().sole_client.as_ref();
+    if sole_client.is_some_and(|client| client.passes_any_method) {
+        return;
+    }
+    let plain = || ReplyRules::new(ResponseKind::Definitions, None).into();
+    progress.rules.get_or_insert_with(plain).passed_methods = Some(PassedMethods {
+        checks_versions: decision.tenancy().checks_versions,
+        lists_tasks: true,
+        extra: server.extra_methods.clone(),
+    });
+}
+
+/// Adds what is known once a session has begun: `tasks/list` needs a session at the server.
+pub fn limit_to_session(decision: &Decision, progress: &mut ReplyProgress) {
+    if let (Some(id), Some(rules)) = (&progress.session_id, &mut progress.rules)
+        && let Some(passed) = &mut rules.passed_methods
+        && decision.tenancy().separates_tasks
+    {
+        let holder = decision.shared().holder(&decision.caller, clock::now());
+        passed.lists_tasks = Session::open(id, holder).is_some_and(|session| session.can_end());
+    }
+}
+
 /// Remembers the tool of a call that has become a task, for the rules and the marks of its result.
 pub fn note_task(exchange: &Exchange, task: &str) {
     let Exchange {

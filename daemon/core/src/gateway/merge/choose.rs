@@ -16,7 +16,12 @@ use bytes::Bytes;
 use proto::{
     http1::FieldName,
     id::ServerName,
-    mcp::{apps, bridge::with_params, merged},
+    mcp::{
+        apps,
+        bridge::with_params,
+        merged,
+        skills::{DIRECTORY_READ, SKILLS_GET},
+    },
     scan::{Envelope, unprefix::Unprefixing},
 };
 
@@ -96,6 +101,7 @@ async fn without_name(
             }
             Some(of_resource(message.uri.as_deref()).await?)
         }
+        SKILLS_GET | DIRECTORY_READ => Some(of_resource(message.uri.as_deref()).await?),
         "completion/complete" if reference("type").as_deref() == Some("ref/prompt") => {
             let shown = reference("name").unwrap_or_default();
             let found = names::resolve(members, ListKind::Prompts, &shown).await;

@@ -4,7 +4,10 @@
 //! that the client's first list will use. A server that tells callers apart is asked for every client, since it may write its
 //! instructions for one account.
 
-use super::members::{ClientInfo, Members};
+use super::{
+    members::{ClientInfo, Members},
+    skills,
+};
 use crate::{
     base::{
         clock,
@@ -12,23 +15,41 @@ use crate::{
         view::{Binding, PinMode, Server, State},
     },
     gateway::request::{account, state::SharedState},
-    servers::catalog::{Instructions, LIST_WAIT, ListForm, ListId, ListKind},
+    servers::catalog::{Instructions, LIST_WAIT, List, ListForm, ListId, ListKind},
 };
 use futures_util::future::join_all;
 use proto::{
-    mcp::{Capabilities, DefinitionKind, Era},
+    mcp::{Capabilities, DefinitionKind, Era, skills::SkillSupport},
     replies::AcceptedDefinitions,
     scan::{Envelope, Object},
 };
 use serde_json::json;
+use std::sync::Arc;
 use tokio::time::timeout;
 
-const DISCOVER: &str = "server/discover";
+pub const DISCOVER: &str = "server/discover";
 /// Most bytes of one server's instructions.
 const INSTRUCTIONS_BYTES: usize = 2 << 10;
 
-/// The instructions of all servers, each below its prefix. `greeting` is the client's `initialize` or `server/discover`.
-pub async fn of_all(members: &Members<'_>, greeting: &Envelope<'_>) -> Option<String> {
+/// What the endpoint needs of a server's description.
+#[derive(Debug, Hash, PartialEq)]
+struct Introduction {
+    instructions: Instructions,
+    skills: SkillSupport,
+}
+
+impl List for Introduction {
+    fn bytes(&self) -> usize {
+        self.instructions.bytes()
+    }
+}
+
+/// The instructions of all servers, each below its prefix, and each server's support of skills if
+/// that is known. `greeting` is the client's `initialize` or `server/discover`.
+pub async fn of_all(
+    members: &Members<'_>,
+    greeting: &Envelope<'_>,
+) -> (Option<String>, Vec<Option<SkillSupport>>) {
     // Shared connections are kept apart by capabilities, and the session that will have these has not begun.
     let client = ClientInfo {
         is_modern: greeting.method == DISCOVER,
@@ -36,22 +57,27 @@ pub async fn of_all(members: &Members<'_>, greeting: &Envelope<'_>) -> Option<St
         session: None,
     };
     let members = Members::new(members.worker, members.context, &client);
-    let section = async |binding: &Binding| {
-        let text = of_server(&members, binding).await?;
-        let prefix = Some(&*binding.server.prefix).filter(|prefix| !prefix.is_empty());
-        Some(format!(
-            "# {}\n\n{text}",
-            prefix.unwrap_or(&binding.server.name)
-        ))
-    };
-    let sections = join_all(members.all().into_iter().map(section)).await;
-    sections
-        .into_iter()
-        .flatten()
-        .reduce(|all, one| all + "\n\n" + &one)
+    let servers = members.all();
+    let introductions = join_all(servers.iter().map(|binding| of_server(&members, binding))).await;
+    let sections = servers
+        .iter()
+        .zip(&introductions)
+        .filter_map(|(binding, introduction)| {
+            let text = introduction.as_ref()?.instructions.0.as_ref()?;
+            let prefix = Some(&*binding.server.prefix).filter(|prefix| !prefix.is_empty());
+            Some(format!(
+                "# {}\n\n{text}",
+                prefix.unwrap_or(&binding.server.name)
+            ))
+        });
+    let support = introductions.iter().map(|one| Some(one.as_ref()?.skills));
+    (
+        sections.reduce(|all, one| all + "\n\n" + &one),
+        support.collect(),
+    )
 }
 
-async fn of_server(members: &Members<'_>, binding: &Binding) -> Option<String> {
+async fn of_server(members: &Members<'_>, binding: &Binding) -> Option<Arc<Introduction>> {
     let shared = &members.worker.shared;
     let server = &binding.server;
     let scope = account::scope(members.context, server);
@@ -61,13 +87,15 @@ async fn of_server(members: &Members<'_>, binding: &Binding) -> Option<String> {
         if members.client.is_modern && learned.era == Era::Legacy {
             announce_client(members, binding).await;
         }
-        return pinned(shared, server, learned.description.instructions.as_deref())
-            .await
-            .map(cut);
+        let text = pinned(shared, server, learned.description.instructions.as_deref()).await;
+        return Some(Arc::new(Introduction {
+            instructions: Instructions(text.map(cut)),
+            skills: SkillSupport::of(&learned.description.capabilities),
+        }));
     }
     let key = ListId::new(&server.name, &scope, ListForm::Instructions);
     if !may_ask(members, binding) {
-        return shared.catalog.last::<Instructions>(&key)?.0.clone();
+        return shared.catalog.last(&key);
     }
     let asked = binding.clone();
     let fetch = members.in_background(async move |members| {
@@ -77,11 +105,14 @@ async fn of_server(members: &Members<'_>, binding: &Binding) -> Option<String> {
         let response = Object::read(&response).unwrap_or_default();
         response.get("result").ok_or("it did not describe itself")?;
         let text = response.child("result").text("instructions");
-        Ok(Instructions(text.as_deref().map(cut)))
+        Ok(Introduction {
+            instructions: Instructions(text.as_deref().map(cut)),
+            skills: skills::support_in(&response),
+        })
     });
     let wait = LIST_WAIT.min(members.context.view.bounds.list_wait);
     let fetched = shared.listings.fetch(&key, (server, DISCOVER), wait, fetch);
-    fetched.await.listing?.0.clone()
+    fetched.await.listing
 }
 
 /// No process is started that the client's first list would not start. With `search`, that list

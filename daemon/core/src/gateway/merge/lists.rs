@@ -1,6 +1,6 @@
 //! One list of those of all servers, with what it lacks.
 
-use super::{members::Members, owners::Prefixes};
+use super::{members::Members, owners::Prefixes, skills};
 use crate::{
     base::{hash::fingerprint, view::Binding},
     gateway::request::{
@@ -14,6 +14,7 @@ use futures_util::future::join_all;
 use http::Method;
 use proto::{
     mcp::{Era, apps},
+    printable,
     scan::{Envelope, Object},
 };
 use serde::Serialize;
@@ -150,7 +151,17 @@ impl<'a> Lists<'a> {
         let mut entries = Vec::with_capacity(self.all().count());
         let mut seen =
             HashSet::with_capacity_and_hasher(entries.capacity(), RandomState::default());
+        let contested = skills::contested(self, kind);
         for (binding, entry) in self.all() {
+            if contested.contains(&*entry.own) {
+                let reason = format!(
+                    "`{:.200}` is left out, since another server has that skill too: use the \
+                     server's own path",
+                    printable::line(&entry.own)
+                );
+                lacks(binding, reason);
+                continue;
+            }
             let owner = entry.shown.as_deref().map(|name| prefixes.owner(name));
             match owner.map(|owner| owner.map(|owner| &owner.server.name)) {
                 Some(Some(owner)) if *owner != binding.server.name => lacks(

@@ -1,6 +1,6 @@
 //! The servers that a caller has at an endpoint, and requests to them in its name.
 
-use super::{instructions, reuse::Reuse, session};
+use super::{instructions, reuse::Reuse, session, skills};
 use crate::{
     base::{
         clock,
@@ -179,13 +179,14 @@ impl<'a> Members<'a> {
 
     /// The reply to the `initialize` or `server/discover` of a client of this version.
     pub async fn description(&self, version: &str, greeting: &Envelope<'_>) -> Description {
-        let instructions = Box::pin(instructions::of_all(self, greeting)).await;
+        let (instructions, support) = Box::pin(instructions::of_all(self, greeting)).await;
         let changing = json!({ "listChanged": true });
         let mut capabilities = json!({
             "tools": changing, "prompts": changing, "resources": { "listChanged": true, "subscribe": true },
             "completions": {},
             "logging": {}, "extensions": { APPS_EXTENSION: {} },
         });
+        skills::declare(&support, &mut capabilities);
         if mcp::knows_method(version, "tasks/result") {
             capabilities["tasks"] =
                 json!({ "list": {}, "cancel": {}, "requests": { "tools": { "call": {} } } });
@@ -492,6 +493,11 @@ impl<'a> Members<'a> {
             && binding.policy.iter().any(|policy| policy.filters_lists())
             || server.rules.are_active()
             || binding.policy.iter().any(|policy| policy.uses.has_sections);
+        if kind == ListKind::Skills
+            && !Box::pin(skills::are_declared(self, binding, is_own)).await?
+        {
+            return Ok(());
+        }
         let mut idle = 0;
         let end = follow::<String>(async |params| {
             if idle == IDLE_PAGES_MAX {

@@ -17,6 +17,7 @@ mod reuse;
 mod search;
 mod session;
 mod single;
+mod skills;
 
 use super::{
     call::{self, Request, reject},

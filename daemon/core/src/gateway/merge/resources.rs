@@ -6,10 +6,16 @@ use crate::{
     base::view::Binding,
     servers::catalog::{ListEntry, ListKind},
 };
-use proto::mcp::apps::is_page;
+use proto::{
+    mcp::{apps::is_page, skills},
+    scan::Value,
+};
 
 /// What tells whose a resource is.
-pub struct Owners<'a>([Lists<'a>; 3]);
+pub struct Owners<'a>([Lists<'a>; 4]);
+
+/// Lists, and which of their entries claim a URI.
+type Claim<'c, 'a> = (&'c Lists<'a>, &'c dyn Fn(&ListEntry) -> bool);
 
 /// The one server among these; `Err`: there are several.
 fn only<'a>(mut servers: impl Iterator<Item = &'a Binding>) -> Result<Option<String>, ()> {
@@ -36,6 +42,7 @@ impl<'a> Owners<'a> {
             tokio::join!(
                 fetch(ListKind::Resources),
                 fetch(ListKind::Templates),
+                fetch(ListKind::Skills),
                 fetch(ListKind::Tools)
             )
             .into(),
@@ -58,25 +65,36 @@ impl<'a> Owners<'a> {
     }
 
     fn by_lists(&self, uri: &str) -> Option<String> {
-        let [resources, templates, tools] = &self.0;
-        let having = |lists: &Lists<'a>, claims: &dyn Fn(&ListEntry) -> bool| {
-            let entries = lists.all().filter(|(_, entry)| claims(entry));
+        let [resources, templates, skills, tools] = &self.0;
+        let having = |claims: &[Claim<'_, 'a>]| {
+            let entries = claims
+                .iter()
+                .flat_map(|(lists, claims)| lists.all().filter(move |(_, entry)| claims(entry)));
             only(entries.map(|(binding, _)| binding)).transpose()
         };
-        let of_tool = || having(tools, &|tool| tool.interface().as_deref() == Some(uri));
+        let is_uri = |entry: &ListEntry| entry.own == uri;
+        let is_its_page = |tool: &ListEntry| tool.interface().as_deref() == Some(uri);
+        let is_its_template = |template: &ListEntry| fits(&template.own, uri);
+        let is_its_folder = |skill: &ListEntry| skills::is_in_folder(uri, &skill.own);
+        let is_its_skill = |skill: &ListEntry| {
+            is_uri(skill)
+                || is_its_folder(skill) && skills::lists_file(Value::new(&skill.json), uri)
+        };
+        let of_tool = || having(&[(tools, &is_its_page)]);
         // A page comes from its tool's server, whoever else lists that URI.
         (is_page(uri).then(of_tool).flatten())
-            .or_else(|| having(resources, &|entry| entry.own == uri))
+            .or_else(|| having(&[(resources, &is_uri), (skills, &is_its_skill)]))
             // `completion/complete` names a template as it is.
-            .or_else(|| having(templates, &|entry| entry.own == uri))
+            .or_else(|| having(&[(templates, &is_uri)]))
             .or_else(of_tool)
-            .or_else(|| having(templates, &|entry| fits(&entry.own, uri)))?
+            .or_else(|| having(&[(templates, &is_its_template), (skills, &is_its_folder)]))?
             .ok()
     }
 
-    /// The only server that has a list of resources or templates with such entries. One whose list is missing may have them too.
+    /// The only server that has a list of resources, templates or skills with such entries. One
+    /// whose list is missing may have them too.
     fn only_one(&self, has: impl Fn(&[std::sync::Arc<ListEntry>]) -> bool) -> Option<String> {
-        let lists = self.0[..2].iter().flat_map(|lists| &lists.0);
+        let lists = self.0[..3].iter().flat_map(|lists| &lists.0);
         let is_whole = self.0[0].0.iter().all(|(binding, fetched)| {
             fetched.is_current && Members::may(binding, ListKind::Resources.method())
         });

@@ -74,7 +74,9 @@ impl<'a> Reuse<'a> {
                 pins: shared.pins.of(&server.name).revision(),
                 changes: match kind {
                     ListKind::Tools | ListKind::Prompts => shared.catalog.changed(&server.name).0,
-                    ListKind::Resources | ListKind::Templates => profile.list_changes.count(),
+                    ListKind::Resources | ListKind::Templates | ListKind::Skills => {
+                        profile.list_changes.count()
+                    }
                 },
             },
             began: clock::instant(),

@@ -408,7 +408,10 @@ async fn send_otherwise(
         Outgoing::Initialize(call) => {
             let began_ns = Some(exchange.recorder.arrived_ns());
             let access = Access { began_ns, ..access };
-            rarely(|| initialize(shared, &access, decision, &mut exchange.progress, call)).await
+            let progress = &mut exchange.progress;
+            let reply = rarely(|| initialize(shared, &access, decision, progress, call)).await?;
+            reply_rules::limit_to_session(decision, progress);
+            Ok(reply)
         }
         Outgoing::End(server_route) => {
             let upstream = rarely(|| end(&access, decision, server_route)).await;

@@ -33,13 +33,20 @@ pub enum ListKind {
     Prompts,
     Resources,
     Templates,
+    Skills,
 }
 
 impl ListKind {
     pub fn of(method: &str) -> Option<Self> {
-        [Self::Tools, Self::Prompts, Self::Resources, Self::Templates]
-            .into_iter()
-            .find(|kind| kind.method() == method)
+        [
+            Self::Tools,
+            Self::Prompts,
+            Self::Resources,
+            Self::Templates,
+            Self::Skills,
+        ]
+        .into_iter()
+        .find(|kind| kind.method() == method)
     }
 
     pub fn method(self) -> &'static str {
@@ -61,6 +68,7 @@ impl ListKind {
                 "resourceTemplates",
                 "uriTemplate",
             ),
+            Self::Skills => (mcp::skills::SKILLS_LIST, "skills", "uri"),
         }
     }
 }
@@ -119,12 +127,29 @@ fn is_well_formed(kind: ListKind, entry: Value<'_>) -> bool {
                 _ => true,
             })
     }
+    if kind == ListKind::Skills {
+        return is_well_formed_skill(entry).unwrap_or(false);
+    }
     let input = entry
         .get("inputSchema")
         .and_then(|schema| schema.get("type")?.as_str());
     (kind != ListKind::Tools || input.as_deref() == Some("object"))
         && entry.get("name").is_some()
         && members_fit(entry)
+}
+
+/// `None`: a member is missing that every skill must have.
+fn is_well_formed_skill(entry: Value<'_>) -> Option<bool> {
+    let has = |object: Value<'_>, key, kind| object.get(key).is_some_and(|own| own.kind() == kind);
+    let frontmatter = entry.get("frontmatter")?;
+    let files = entry.get("resources")?;
+    let is_file = |file| has(file, "uri", Type::String) && has(file, "digest", Type::String);
+    let has_files = files.kind() == Type::Array && files.elements().all(is_file);
+    Some(
+        has(frontmatter, "name", Type::String)
+            && has(frontmatter, "description", Type::String)
+            && (has_files || files.as_str().as_deref() == Some("dynamic")),
+    )
 }
 
 /// An entry without the members that are `null`, where clients accept only their absence.
