@@ -276,14 +276,10 @@ async fn send(
         }
     };
     let status = reply.status;
-    let mut is_unexecuted = (may_be_mismatch(status)
+    if (may_be_mismatch(status)
         || decision.session.is_none() && decision.id.is_some() && may_be_sse(status))
-        && rarely(|| is_mismatch(decision, &connection, &reply)).await;
-    if status == StatusCode::BAD_REQUEST && !is_unexecuted {
-        is_unexecuted =
-            rarely(|| param_headers::are_outdated(exchange, &connection, &mut reply)).await?;
-    }
-    if is_unexecuted {
+        && rarely(|| is_unexecuted(exchange, &connection, &mut reply)).await?
+    {
         if let Some(slot) = first_in {
             slot.undo_presumed_call();
         }
@@ -296,6 +292,17 @@ async fn send(
         exchange.resources.link = Some(ServerLink::Direct(connection));
     }
     Ok(reply)
+}
+
+/// Whether the server has rejected a request that may succeed when it is routed and decided again.
+async fn is_unexecuted(
+    exchange: &Exchange,
+    connection: &Connection,
+    reply: &mut Reply,
+) -> Result<bool, Error> {
+    Ok(is_mismatch(&exchange.decision, connection, reply).await
+        || reply.status == StatusCode::BAD_REQUEST
+            && param_headers::are_outdated(exchange, connection, reply).await?)
 }
 
 /// How long a server's error status is held back to find out whether the server speaks HTTP+SSE.

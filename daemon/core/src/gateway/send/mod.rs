@@ -2,5 +2,5 @@
 
 pub mod forward;
 pub mod initialize;
-mod param_headers;
+pub mod param_headers;
 pub mod pass;

@@ -12,7 +12,7 @@ const HEADER_MISMATCH: &[u8] = b"-32020";
 
 /// Lists the server's tools after a reply with the status 400, and returns whether the call needs
 /// other headers and was not executed for that reason.
-pub async fn are_outdated(
+pub(super) async fn are_outdated(
     exchange: &Exchange,
     connection: &Connection,
     reply: &mut Reply,
