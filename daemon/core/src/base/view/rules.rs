@@ -113,6 +113,8 @@ pub struct RulesInUse {
     pub edits_calls: bool,
     /// It is the view of a `wrap`, whose user's other ones may have any rules.
     pub is_of_sole_client: bool,
+    /// `protect` has put that `wrap` before its server.
+    pub is_protected: bool,
 }
 
 impl RulesInUse {
@@ -137,6 +139,7 @@ impl RulesInUse {
                     .values()
                     .any(|server| server.rules.overrides.is_some()),
             is_of_sole_client: view.rules.is_of_sole_client,
+            is_protected: view.rules.is_protected,
         }
     }
 }

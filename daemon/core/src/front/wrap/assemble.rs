@@ -193,6 +193,7 @@ impl Gateway {
         };
         let mut view = view(binding, setup.server_label, setup.hold, bounds);
         view.rules.is_of_sole_client = is_of_sole_client;
+        view.rules.is_protected = is_protected;
         shared.views.activate(view.into());
 
         let upstreams = Upstreams {

@@ -7,7 +7,9 @@ use super::{
 };
 use crate::{
     gateway::{request::context::NeededFact, route::Target},
-    servers::catalog::{CallGuess, Definition, Guess, Snapshot, is_named_like_dispatcher},
+    servers::catalog::{
+        CallGuess, Definition, Guess, Snapshot, has_blanket_hint, is_named_like_dispatcher,
+    },
 };
 use proto::{
     admit::{Caller, Subject, admit},
@@ -242,9 +244,15 @@ impl<'a> Checks<'a> {
         };
         let may_be_outdated =
             || self.facts().pins.is_none() && !pins.is_confirmed(&self.binding.server.name);
+        let is_hint_blanket = || {
+            self.view.rules.is_protected
+                && pins
+                    .of(&self.binding.server.name)
+                    .has_blanket_hint(has_blanket_hint)
+        };
         let listed = definition.guess();
         let guess = match self.pinned_guesses(tool, definition) {
-            Some(others) => listed.enforced(&others, is_settled),
+            Some(others) => listed.enforced_with_hints(&others, is_settled, is_hint_blanket),
             None if may_be_outdated() => return Err(Unrated::Needs(NeededFact::Pins)),
             None => return Err(Unrated::PinsUnread),
         };

@@ -12,6 +12,7 @@ mod dispatch;
 mod features;
 mod guess;
 mod learned;
+mod name_only;
 mod reason;
 mod risk;
 mod table;
@@ -24,6 +25,7 @@ mod writing;
 
 pub use dispatch::is_named_like_dispatcher;
 pub use guess::{Assessment, CallGuess, Guess, risk_of, risk_of_definition};
+pub use name_only::NAME_ONLY;
 
 use super::ToolDefinition;
 use ToolClass::*;
@@ -114,6 +116,7 @@ struct Signs<'a> {
     selectable: Vec<ToolClass>,
     /// `Read` if the table of weights recognises a read, and `Write` if it disbelieves one.
     learned: Option<ToolClass>,
+    is_name_only: bool,
 }
 
 impl<'a> Signs<'a> {
@@ -141,6 +144,7 @@ impl<'a> Signs<'a> {
             hints: &tool.annotations,
             selectable: Vec::new(),
             learned: None,
+            is_name_only: tool.is_name_only(),
             description,
             about,
             arguments,

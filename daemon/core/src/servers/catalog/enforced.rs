@@ -1,7 +1,7 @@
 //! Carries what a gateway enforces to those who show it. A [`Tool`] of the admin API has the whole
 //! [`Guess`], with pins and settled doubts applied, so its readers need not guess again.
 
-use super::{Guess, ToolClass, ToolDefinition};
+use super::{Guess, ToolClass, ToolDefinition, has_blanket_hint};
 use crate::{lock, state::pins::PinDocument};
 use proto::{
     admin::servers::{CallRating, RatedArgument, RatedValue, Tool, ToolRatings},
@@ -11,7 +11,7 @@ use proto::{
     trial::Trial,
 };
 use serde_json::Value;
-use std::{collections::BTreeSet, sync::Mutex};
+use std::{cell::LazyCell, collections::BTreeSet, sync::Mutex};
 
 /// Most different reasons that are kept. A gateway has far fewer.
 const REASONS_MAX: usize = 50_000;
@@ -82,6 +82,7 @@ impl Guess {
                 choices: choices.collect(),
             },
             doubt: ratings.doubt.as_ref().map(received),
+            is_doubted_by_hint_alone: false,
             digest: tool.digest.as_deref().map(Into::into),
             dispatch: ratings.dispatch.clone(),
             is_withheld: ratings.withheld,
@@ -89,8 +90,10 @@ impl Guess {
     }
 }
 
-/// The tools of a server that is known only by its pins. The newest form stands for the listed one.
+/// The tools of a protected server, which is known only by its pins. The newest form stands for the
+/// listed one.
 pub fn pinned_tools(pins: &PinDocument) -> Vec<Tool> {
+    let is_hint_blanket = LazyCell::new(|| has_blanket_hint(pins));
     let tools = pins.tools().filter_map(|forms| {
         let forms = Vec::from_iter(forms.map(str::as_bytes));
         let tool = forms
@@ -99,11 +102,9 @@ pub fn pinned_tools(pins: &PinDocument) -> Vec<Tool> {
             .find_map(|json| ToolDefinition::read(json).ok())?;
         let guesses = Vec::from_iter(forms.into_iter().map(Guess::of_definition));
         let (listed, others) = guesses.split_last()?;
-        Some(
-            listed
-                .enforced(others, |digest| pins.is_settled(&tool.name, digest))
-                .shown(tool),
-        )
+        let is_settled = |digest: &str| pins.is_settled(&tool.name, digest);
+        let guess = listed.enforced_with_hints(others, is_settled, || *is_hint_blanket);
+        Some(guess.shown(tool))
     });
     tools.collect()
 }

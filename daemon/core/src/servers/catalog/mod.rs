@@ -13,6 +13,7 @@ mod class;
 mod declared;
 mod described;
 mod enforced;
+mod hints;
 mod list;
 mod listings;
 mod merged;
@@ -27,10 +28,12 @@ mod store;
 mod text_keys;
 
 pub use class::{
-    Assessment, CallGuess, Guess, ToolClass, is_named_like_dispatcher, risk_of, risk_of_definition,
+    Assessment, CallGuess, Guess, NAME_ONLY, ToolClass, is_named_like_dispatcher, risk_of,
+    risk_of_definition,
 };
 pub use described::{AssessedTools, describe};
 pub use enforced::{GuessedTools, pinned_tools};
+pub use hints::has_blanket_hint;
 pub use list::{Lister, ToolDefinition};
 pub use listings::{FetchedList, LIST_WAIT, Listings};
 pub use merged::{Instructions, ListEntry, ListKind, Listing, may_be_shortened, shown_name};

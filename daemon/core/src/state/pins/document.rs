@@ -267,6 +267,13 @@ impl PinDocument {
         known.flat_map(|known| known.pins.values()).map(Pin::forms)
     }
 
+    /// The form of each tool that was accepted last.
+    pub fn accepted_tools(&self) -> impl Iterator<Item = &str> {
+        let known = self.kinds.get(&DefinitionKind::Tool).into_iter();
+        let pins = known.flat_map(|known| known.pins.values());
+        pins.filter_map(|pin| pin.text.as_deref())
+    }
+
     fn pin(&self, kind: DefinitionKind, name: &str) -> Option<&Pin> {
         self.kinds.get(&kind)?.pins.get(name)
     }

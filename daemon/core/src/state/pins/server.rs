@@ -13,7 +13,7 @@ use proto::{
 use std::{
     any::{Any, TypeId},
     collections::{BTreeMap, HashMap, HashSet},
-    sync::{Arc, Mutex},
+    sync::{Arc, Mutex, OnceLock},
     time::{Duration, Instant},
 };
 
@@ -67,6 +67,7 @@ pub struct ToolPins {
     changed: HashSet<String>,
     /// The digests of the settled definitions of each tool.
     settled: HashMap<String, Vec<String>>,
+    has_blanket_hint: OnceLock<bool>,
 }
 
 impl ToolPins {
@@ -203,9 +204,21 @@ impl ServerPins {
                     .or_default()
                     .push(answer.digest.clone());
             }
-            ToolPins { changed, settled }.into()
+            Arc::new(ToolPins {
+                changed,
+                settled,
+                has_blanket_hint: OnceLock::new(),
+            })
         });
         Some(tools.clone())
+    }
+
+    /// What `find` says of the document, which it reads once. The caller brings that function,
+    /// because pins do not know the guess.
+    pub fn has_blanket_hint(&self, find: fn(&PinDocument) -> bool) -> bool {
+        let find = || lock(&self.0).document.as_ref().is_some_and(find);
+        self.tools()
+            .is_some_and(|tools| *tools.has_blanket_hint.get_or_init(find))
     }
 
     /// Judges by what the server has listed to all readers, once it has been asked for this call.

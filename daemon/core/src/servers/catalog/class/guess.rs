@@ -22,6 +22,8 @@ pub struct Guess {
     pub settled: ToolRisk,
     /// A high rating for the calls that `settled` lets pass, if the guess is not sure of them.
     pub doubt: Option<Rating>,
+    /// Without its `destructiveHint`, there would be no doubt.
+    pub is_doubted_by_hint_alone: bool,
     /// The digest by which the doubt is settled, if the whole definition was at hand.
     pub digest: Option<Arc<str>>,
     /// The top-level argument that names another tool of the same server, which this one calls.
@@ -146,6 +148,7 @@ impl Guess {
             class: None,
             settled: UNREADABLE.into(),
             doubt: None,
+            is_doubted_by_hint_alone: false,
             digest: None,
             dispatch: None,
             is_withheld: false,
@@ -179,6 +182,7 @@ impl Guess {
         let is_hinted = signs.hints["destructiveHint"] == true && !is_hint_explained;
         // The harm of a tool that calls others is theirs, and is judged by their definitions.
         let doubt = doubt.filter(|_| settled.least.risk < Risk::High && dispatch.is_none());
+        let is_doubted_by_hint_alone = is_hinted && doubt.is_none();
         let doubt = is_hinted
             .then(|| not_sure(Some("destructiveHint")))
             .or(doubt);
@@ -186,6 +190,7 @@ impl Guess {
             class,
             settled,
             doubt,
+            is_doubted_by_hint_alone,
             digest: None,
             dispatch,
             is_withheld: false,

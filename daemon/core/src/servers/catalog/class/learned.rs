@@ -41,7 +41,8 @@ impl Signs<'_> {
         if estimate.may_harm() {
             Some(not_sure(estimate.word))
         } else {
-            (is_unknown && !estimate.reads()).then(|| not_sure(None))
+            let is_unrecognised = self.is_name_only && !self.is_harmless_by_names(&estimate);
+            (is_unknown && !estimate.reads() || is_unrecognised).then(|| not_sure(None))
         }
     }
 

@@ -22,7 +22,7 @@ pub(super) struct WeightTable(pub &'static str);
 /// What the table makes of a tool.
 pub(super) struct Estimate {
     acts_permille: i32,
-    harms_permille: i32,
+    pub harms_permille: i32,
     /// How much the first words of name and description speak for acting.
     verbs: i32,
     /// The word that speaks most for harm, from the name if one there does.
