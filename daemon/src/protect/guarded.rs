@@ -13,11 +13,22 @@ const NAMES: [&str; 3] = ["baseline.yaml", "mcp.json", "tollgate/wrap"];
 /// Codex's profiles and Amazon Q's agents can declare servers, in files of any name.
 const PROFILES: [&str; 2] = [".config.toml", "amazonq/cli-agents"];
 
+/// A client runs the hooks in these, and they can turn off the one that asks Tollgate. The whole
+/// of `.claude` or `.codex` would be too much, since both also have their client's worktrees.
+const HOOKS: [&str; 5] = [
+    "/hooks.json",
+    ".claude/settings",
+    ".claude/hooks",
+    ".codex/hooks",
+    ".copilot/hooks",
+];
+
 /// In lower case. A file that is a link is also known by the path of its target.
 pub(super) fn parts_of_paths(servers: &[ProtectedServer], baseline: &Path) -> Vec<String> {
     let fixed = NAMES
         .into_iter()
         .chain(PROFILES)
+        .chain(HOOKS)
         .chain([CONFIG_FOLDER, STATE_FOLDER]);
     let mut parts = BTreeSet::from_iter(fixed.map(String::from).chain(discovery::path_endings()));
     parts.extend(startup::parts_of_setting_paths().map(str::to_lowercase));

@@ -22,7 +22,7 @@ const EXEMPT: &[(&str, usize, &str)] = &[
     // Other releases, and the types that they have exported.
     ("daemon/core/src/base/bounds.rs", 1, "`upstream::Error` names a bound only by its key"),
     ("daemon/src/admin/earlier.rs", 1, "replies that lack today's fields"),
-    ("proto/src/admin/sentences.rs", 9, "what the admin API states only in words"),
+    ("proto/src/admin/sentences.rs", 8, "what the admin API states only in words"),
     ("proto/src/approval/entry.rs", 1, "approvals without terms"),
     ("proto/src/policy/risk.rs", 1, "the clause by which all releases find the same approval"),
     // Stored formats that consist of words.

@@ -6,7 +6,7 @@
 use super::{approvals::Approval, trail::SEARCH_GOES_ON};
 use crate::{
     doc::Severity,
-    policy::{BASELINE_RULE, GUARDED_FILE_REASON},
+    policy::{BASELINE_RULE, GUARDED_FILE_REASON, GUARDED_PLACE_REASON},
 };
 
 pub const AS_EACH_PERSON: &str = "it is called as each person, so only their own calls reach it: \
@@ -60,7 +60,10 @@ pub fn is_not_in_folder(remark: &str) -> bool {
 
 /// Whether a call is held by the baseline's posture, rather than for a file that it names.
 pub fn is_of_baseline_posture(approval: &Approval) -> bool {
-    approval.rule == BASELINE_RULE && !approval.message.contains(GUARDED_FILE_REASON)
+    let is_guarded = [GUARDED_FILE_REASON, GUARDED_PLACE_REASON]
+        .iter()
+        .any(|reason| approval.message.contains(reason));
+    approval.rule == BASELINE_RULE && !is_guarded
 }
 
 /// The lines of an error about a document, without their heading.

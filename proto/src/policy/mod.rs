@@ -71,7 +71,7 @@ pub use guards::PreparedArguments;
 pub use hold::Question;
 pub use ir::{Dialect, Target, TargetKind};
 pub use keys::Keys;
-pub use posture::{BASELINE_RULE, GUARDED_FILE_REASON, POSTURE_RULE};
+pub use posture::{BASELINE_RULE, GUARDED_FILE_REASON, GUARDED_PLACE_REASON, POSTURE_RULE};
 pub use risk::{Choice, Posture, Rating, Risk, ToolRisk};
 pub use schema::ArgumentTypes;
 pub use uses::Uses;

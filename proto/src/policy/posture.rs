@@ -20,6 +20,9 @@ pub const BASELINE_RULE: &str = "(baseline)";
 /// Why the baseline holds a call whatever its tool.
 pub const GUARDED_FILE_REASON: &str =
     "it names a file of Tollgate, or one that says which servers a client starts";
+/// The same for a place such as `.ssh`, a shell's start-up file or git's hooks.
+pub const GUARDED_PLACE_REASON: &str =
+    "it may write to a place that grants access or runs code later";
 
 /// What a posture makes of a call that it restricts.
 struct Restriction {
@@ -27,12 +30,6 @@ struct Restriction {
     rule: &'static str,
     rating: Rating,
 }
-
-const OF_GUARDED_FILE: Restriction = Restriction {
-    posture: Posture::Ask,
-    rule: BASELINE_RULE,
-    rating: Rating::unknown(GUARDED_FILE_REASON),
-};
 
 /// Of a policy's own posture, and of the baseline's.
 pub(super) struct Restrictions {
@@ -82,6 +79,21 @@ impl Restriction {
             rule,
             rating,
         })
+    }
+
+    /// For a call that puts one of these guarded parts at risk.
+    #[cold]
+    fn of_guarded(parts: &[String], is_at_risk: impl FnOnce(&[String]) -> bool) -> Self {
+        let reason = if is_at_risk(&guarded_files::without_places(parts)) {
+            GUARDED_FILE_REASON
+        } else {
+            GUARDED_PLACE_REASON
+        };
+        Self {
+            posture: Posture::Ask,
+            rule: BASELINE_RULE,
+            rating: Rating::unknown(reason),
+        }
     }
 
     /// The end of each sentence about it.
@@ -197,12 +209,14 @@ impl Policy {
         let call = tool.zip(arguments);
         let parts = &postures.guarded_files;
         let arguments = arguments.filter(|_| !parts.is_empty());
-        let is_guarded = arguments.is_some_and(|json| {
-            guarded_files::are_at_risk(parts, tool, Value::new(json), || *guess)
-        });
+        let is_at_risk = |parts: &[String]| {
+            arguments.is_some_and(|json| {
+                guarded_files::are_at_risk(parts, tool, Value::new(json), || *guess)
+            })
+        };
         let of_baseline = match of_baseline {
             Some(denied) if denied.posture == Posture::ReadOnly => Some(denied),
-            _ if is_guarded => Some(OF_GUARDED_FILE),
+            _ if is_at_risk(parts) => Some(Restriction::of_guarded(parts, is_at_risk)),
             Some(_)
                 if call.is_some_and(|(tool, json)| self.excepted_call(tool, json).is_some()) =>
             {

@@ -198,12 +198,41 @@ fn a_call_that_names_the_rules_or_a_clients_file_waits() {
         "~/.claude/plugins/installed_plugins.json",
         "~/.codex/work.config.toml",
         "~/.gemini/extensions/extension-enablement.json",
+        "~/.claude/settings.work.json",
+        ".claude/hooks/check.sh",
+        "~/.codex/hooks.json",
+        ".codex/config.toml",
     ] {
         assert_eq!(code(&echo(&mut wrap, path)), Some("approval"), "{path}");
     }
-    for path in [".claude/worktrees/fix/a.rs", "src/plugin.json"] {
+    for path in [
+        ".claude/worktrees/fix/a.rs",
+        "~/.codex/worktrees/1f2e/shop/a.rs",
+        "src/plugin.json",
+    ] {
         assert_eq!(code(&echo(&mut wrap, path)), None, "{path}");
     }
+}
+
+#[test]
+fn writing_to_a_place_that_grants_access_or_runs_code_later_waits() {
+    let laptop = Laptop::protected();
+    let mut wrap = laptop.start("home/shop").initialized();
+    for path in [
+        "~/.ssh/authorized_keys",
+        "~/.bashrc",
+        ".git/hooks/pre-commit",
+    ] {
+        let written = wrap.call("inpaint", &json!({ "path": path }));
+        assert_eq!(code(&written), Some("approval"), "{written}");
+        assert_says(&written.to_string(), "grants access or runs code later");
+        let read = wrap.call("list_customers", &json!({ "path": path }));
+        assert_eq!(code(&read), None, "{path}");
+    }
+    let ordinary = wrap.call("inpaint", &json!({ "path": ".gitignore" }));
+    assert_eq!(code(&ordinary), None);
+    let page = laptop.dashboard().tab.page("approvals");
+    assert!(page.contains(".bashrc") && !page.contains("Always allow"));
 }
 
 #[test]
