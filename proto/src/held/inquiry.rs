@@ -23,6 +23,9 @@ pub(super) const REMEMBER: &str = "remember";
 const LINE_COLUMNS: usize = 74;
 /// How many lines it shows of a longer text.
 const SHOWN_LINES: usize = 3;
+/// One of these is the last of those lines if the call does not fit into them.
+const SEE_BELOW: &str = "Parts are left out. Read them below first (Ctrl-O in Claude Code).";
+const SEND_LESS: &str = "Parts are left out. To see all, refuse and let the agent send less.";
 
 /// A definition of whose risk the guess is not sure.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -70,7 +73,8 @@ impl Inquiry {
         request.to_string().into()
     }
 
-    /// The call comes first, and may take all the lines that a client is sure to show.
+    /// The call comes first, and may take all the lines that a client is sure to show. If it needs
+    /// more, the last of them says how to see the rest.
     fn text(&self) -> String {
         let Question {
             tool, arguments, ..
@@ -82,10 +86,14 @@ impl Inquiry {
         if is_complete {
             return format!("{line}\n{why}");
         }
-        let heading = if arguments.len() > SEARCHED_BYTES_MAX {
-            "Too large to show whole. A part of the arguments"
+        let line = Summary::on_lines(tool, arguments, SHOWN_LINES - 1, LINE_COLUMNS).line;
+        let (advice, heading) = if arguments.len() > SEARCHED_BYTES_MAX {
+            (
+                SEND_LESS,
+                "Too large to show whole. A part of the arguments",
+            )
         } else {
-            "All arguments"
+            (SEE_BELOW, "All arguments")
         };
         let part = abridged(
             Value::new(arguments.as_bytes()),
@@ -95,7 +103,7 @@ impl Inquiry {
         let arguments = without_secrets(&part)
             .map_or_else(|| text_without_secrets(&part), |json| readable(&json));
         format!(
-            "{line}\n{why}\n{heading} of {}: {arguments}",
+            "{line}\n{advice}\n{why}\n{heading} of {}: {arguments}",
             printable::line(tool)
         )
     }

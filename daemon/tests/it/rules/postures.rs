@@ -463,13 +463,22 @@ fn a_question_shows_the_middle_of_a_long_command_and_no_secret_of_a_large_call()
         let message = question["params"]["message"].as_str().unwrap();
         let shown = Vec::from_iter(message.lines().take(3).map(str::trim)).join(" ");
         assert!(shown.contains(command), "{shown}");
-        assert_eq!(shown.ends_with("[incomplete]"), !text.is_empty(), "{shown}");
+        let advice = "[incomplete] Parts are left out. To see all, refuse";
+        assert_eq!(shown.contains(advice), !text.is_empty(), "{shown}");
         assert_eq!(
             message.contains("Too large to show whole"),
             !text.is_empty()
         );
         assert!(message.contains("it deletes") && !message.contains("sesame"));
     }
+
+    let padding = "npm test; ".repeat(30);
+    let command = format!("{padding}rm -rf ~/Documents; {padding}");
+    let question = wrap.call("delete_customer", &json!({ "command": command }));
+    let message = question["params"]["message"].as_str().unwrap();
+    let lines: Vec<_> = message.splitn(4, '\n').collect();
+    assert!(lines[2].contains("Read them below first"), "{message}");
+    assert!(lines[3].contains(&command), "{message}");
 }
 
 #[test]
