@@ -141,7 +141,7 @@ async fn closed(visit: Visit) -> Reply {
     let list = html! {
         div.card {
             @if found.total == 0 {
-                (ui::empty(Icon::History, "No answers yet", "Approvals that were answered or have expired stay here for a while.", html! {}))
+                (ui::empty(Icon::History, "No answers here yet", "Approvals that were answered or have expired stay here for a while. An answer in a client's own question is under Activity.", html! {}))
             } @else { (table(&columns, rows)) }
             (listing.pager(&visit, found.total as usize))
         }
@@ -228,6 +228,9 @@ fn card(visit: &Visit, approval: &Approval, note: &str, problems: &Problems) -> 
                     Some(arguments) => (ui::code(&format!("arguments-{id}"), if approval.is_excerpt { "Only a part of the arguments" } else { "Arguments" }, &readable(arguments))),
                     None => (ui::notice(Tone::Plain, html! { "Arguments are shown to approvers." })),
                 }
+            }
+            @if is_open && can_be_excepted(visit, approval) {
+                p.tally { (laptop::SHARED_EXCEPTIONS) }
             }
             @if is_open && visit.may::<AnswerApproval>() && is_asked {
                 form method="post" action=(visit.url("approvals/answer")) data-in-place data-steady {

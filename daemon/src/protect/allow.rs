@@ -1,4 +1,4 @@
-//! Gives and removes the exceptions that a command names.
+//! Gives and removes the exceptions that a command names, and settles the doubts of a server.
 
 use super::{
     change::{FreesAnyCode, misspelt},
@@ -10,8 +10,11 @@ use super::{
     targets::{PresentTarget, described},
 };
 use anyhow::{Context as _, ensure};
-use proto::policy::outlook::{
-    ExceptedCall, ExceptionState, Exemption, ListedException, RuleChange,
+use proto::{
+    admin::servers::Tool,
+    policy::outlook::{
+        ExceptedCall, ExceptionState, Exemption, ListedException, RuleChange, exception_reach,
+    },
 };
 use serde_json::{Map, Value};
 use std::path::PathBuf;
@@ -56,8 +59,8 @@ impl WantedException<'_> {
         } else {
             "--unmask"
         };
-        let PresentTarget { listed, rules } =
-            found.only_target(name, &format!("{option} {named}"))?;
+        let target = found.only_target(name, &format!("{option} {named}"))?;
+        let PresentTarget { listed, rules } = target;
         let server = &rules.servers[0];
         let what = match part {
             Some(tool) if self.is_for_tool => self.for_tool(server, tool)?,
@@ -94,8 +97,9 @@ impl WantedException<'_> {
         };
         let place = described(listed);
         let reach = rules.setup.as_ref().map(reach).unwrap_or_default();
+        let clients = exception_reach(&target.clients_among(&server.targets()?));
         Ok(ProposedException {
-            question: format!("{reach} {action}, at {name} ({place})?"),
+            question: format!("{reach} {clients} {action}, at {name} ({place})?"),
             any_code: self.any_code || second_step.is_some(),
             risk: second_step.map(|risk| risk.to_string()),
             effect,
@@ -148,6 +152,44 @@ impl ProposedException {
     pub(crate) fn give(&self) -> anyhow::Result<PathBuf> {
         self.rules.change(&self.change, self.any_code)?;
         Ok(self.rules.servers[0].policy())
+    }
+}
+
+/// The tools of one server that ask only because the guess is not sure of them.
+pub(crate) struct ServerDoubts {
+    pub tools: Vec<Tool>,
+    server: ProtectedServer,
+}
+
+impl ServerDoubts {
+    /// `files` are those that the command names.
+    pub(crate) fn find(name: &str, files: &[PathBuf]) -> anyhow::Result<Self> {
+        let mut found = NamedServer::find(name, &discovery::files(files)?.documents)?;
+        ensure!(
+            found
+                .targets
+                .first()
+                .is_none_or(|own| own.rules.has_last_values()),
+            "{name} has last started with another command, URL or variable: start its client here first"
+        );
+        let server = found.servers.remove(0);
+        let mut tools = server
+            .tools()
+            .with_context(|| format!("the tools of {name} are not known"))?;
+        let mut outlooks = server
+            .outlook(&found.targets, None, &tools)?
+            .tools
+            .into_iter();
+        tools.retain(|_| outlooks.next().is_some_and(|own| own.doubt.is_some()));
+        Ok(Self { tools, server })
+    }
+
+    /// A definition that has changed meanwhile stays in doubt.
+    pub(crate) fn settle(&self) -> anyhow::Result<()> {
+        self.tools.iter().try_for_each(|tool| {
+            let digest = tool.digest.as_deref().unwrap_or_default();
+            self.server.settle(&tool.name, digest)
+        })
     }
 }
 

@@ -5,23 +5,28 @@
 
 use super::{
     exceptions::StoredException,
-    outlook,
     registry::Applicable,
     rules::OWN_POLICY,
+    server::ProtectedServer,
     server_file::{self, refused},
+    wraps::directory::user_name,
 };
 use crate::{
+    audit::SharedFile,
     catalog::{Guess, ToolDefinition},
     client_files::document::unreadable,
+    clock,
     policy_form::{PolicyForm, Refusal},
 };
 use anyhow::{Context as _, anyhow, bail, ensure};
 use proto::{
     admin::servers::Tool,
+    audit::Operation,
     doc::suggest,
+    held::DoubtedTool,
     policy::{
         Posture, ToolRisk,
-        outlook::{ExceptedCall, Exemption, Outcome, RuleChange, ToolOutlook},
+        outlook::{ExceptedCall, Exemption, Outcome, RuleChange, ToolOutlook, UnmatchableCall},
     },
 };
 use serde_json::json;
@@ -38,6 +43,8 @@ pub(super) struct Draft {
     rules: Applicable,
     stored: Vec<String>,
     texts: Vec<String>,
+    /// The doubt that the change settles.
+    settled: Option<DoubtedTool>,
 }
 
 /// The tool that a change is about.
@@ -55,13 +62,33 @@ impl Applicable {
         any_code_confirmed: bool,
     ) -> anyhow::Result<()> {
         let _lock = self.servers[0].lock_files()?;
+        let exceptions = self.servers[0].stored_exceptions().unwrap_or_default();
         let Draft {
             rules,
             stored,
             texts,
+            settled,
         } = self.draft(change, any_code_confirmed)?;
         let changed = rules.files().filter(|&(at, ..)| texts[at] != stored[at]);
-        server_file::save(changed.map(|(at, _, path)| (path, in_style_of(&stored[at], &texts[at]))))
+        server_file::save(
+            changed.map(|(at, _, path)| (path, in_style_of(&stored[at], &texts[at]))),
+        )?;
+        let server = &self.servers[0];
+        if let Some(doubt) = settled {
+            server.settle(&doubt.name, &doubt.digest)?;
+        }
+        match change {
+            _ if texts == stored => Ok(()),
+            RuleChange::Set { tool, outcome } => {
+                server.record("tool.set", format!("{tool} {}", outcome.as_str()))
+            }
+            RuleChange::Except(what) => server.record("exception.add", what.to_string()),
+            RuleChange::Remove { id } => {
+                let what = exceptions.iter().find(|own| own.id() == *id);
+                let what = what.map_or_else(|| id.clone(), |own| own.what().to_string());
+                server.record("exception.remove", what)
+            }
+        }
     }
 
     /// Fails as [`Self::change`] would, and writes nothing.
@@ -76,12 +103,13 @@ impl Applicable {
             rules,
             stored: texts.clone(),
             texts,
+            settled: None,
         };
         let find = |name| ChangedTool::find(name, &self.servers[0].tools().unwrap_or_default());
         match change {
             RuleChange::Set { tool, outcome } => {
-                let tool = find(tool.as_str())?;
-                draft.set(&tool, *outcome)?;
+                let mut tool = find(tool.as_str())?;
+                draft.set(&mut tool, *outcome)?;
                 draft.expect(&tool, *outcome, any_code_confirmed)?;
             }
             RuleChange::Except(what @ Exemption::Tool(tool)) => {
@@ -113,6 +141,39 @@ impl Applicable {
         }
         Ok(draft)
     }
+}
+
+impl ProtectedServer {
+    /// Writes a change of its rules into its audit trail.
+    pub(super) fn record(&self, action: &'static str, what: String) -> anyhow::Result<()> {
+        let mut line = Vec::new();
+        let target = self.label.clone();
+        let operation = Operation {
+            detail: Some(what),
+            ..Operation::done(clock::now().unix_ms, &user_name(), action, target)
+        };
+        operation.write_line(&mut line);
+        let trail = SharedFile::in_directory(&self.state());
+        trail.append(&line).with_context(|| {
+            let path = trail.path().display();
+            format!("the change is made, but not recorded: {path} cannot be written")
+        })
+    }
+}
+
+fn unmatchable(why: UnmatchableCall) -> anyhow::Error {
+    let why = match why {
+        UnmatchableCall::Missing(names) => format!(
+            "the tool also requires `{}`. Add --with NAME=VALUE, or for any value --with-any {}",
+            names.join("`, `"),
+            names.join(" --with-any ")
+        ),
+        UnmatchableCall::WrongType(name, types) => format!("`{name}` must be of the type {types}"),
+        UnmatchableCall::UnlistedValue(name) => {
+            format!("`{name}` must have a value that `tollgate tools SERVER --json` lists")
+        }
+    };
+    anyhow!("nothing was changed, because no valid call could match this exception: {why}")
 }
 
 /// An edited text with the line ends and the byte order mark that its file had.
@@ -173,9 +234,17 @@ impl<'t> ChangedTool<'t> {
 
 impl Draft {
     /// Each edit is made only if the tool does not have the wanted outcome yet.
-    fn set(&mut self, tool: &ChangedTool<'_>, wanted: Outcome) -> anyhow::Result<()> {
+    fn set(&mut self, tool: &mut ChangedTool<'_>, wanted: Outcome) -> anyhow::Result<()> {
         let name = tool.name;
         let whole = Exemption::Tool(name.to_owned());
+        // Unlike an exception, the answer to a doubt ends when the definition changes.
+        if wanted == Outcome::Passes
+            && let Some(digest) = self.outlook(tool)?.doubt
+        {
+            let name = name.to_owned();
+            self.settled = Some(DoubtedTool { name, digest });
+            tool.guess.doubt = None;
+        }
         if wanted != Outcome::Passes {
             self.remove(|own| own.what() == whole)?;
         }
@@ -210,6 +279,8 @@ impl Draft {
         call: &ExceptedCall,
         any_code_confirmed: bool,
     ) -> anyhow::Result<()> {
+        call.check_against(&tool.definition.input_schema)
+            .map_err(unmatchable)?;
         self.add(Exemption::Call(call.clone()))?;
         let policy = self.rules.compiled(&self.texts)?.policy;
         let (outcome, reason) = policy.outcome_of_call(call, &tool.guess.risk());
@@ -263,7 +334,9 @@ impl Draft {
 
     fn outlook(&self, tool: &ChangedTool<'_>) -> anyhow::Result<ToolOutlook> {
         let policy = self.rules.compiled(&self.texts)?.policy;
-        Ok(outlook::of_tool(&policy, &tool.definition, &tool.guess))
+        Ok(self
+            .rules
+            .outlook_of(&policy, &tool.definition, &tool.guess))
     }
 
     fn edit(

@@ -177,6 +177,7 @@ impl StoredException {
             what: self.what(),
             client: self.client.clone(),
             project: self.project.as_deref().or(folder).map(shown),
+            clients: self.client.iter().cloned().collect(),
             state,
         }
     }

@@ -6,15 +6,16 @@ use super::{
     rules::{BaselineFile, CompiledRules},
     server::{ProtectedServer, Scope},
     targets::PresentTarget,
-    wraps::block_on,
+    wraps::{answers::WrapAnswers, block_on},
 };
 use crate::{
     catalog::{Guess, ToolDefinition, pinned_tools},
+    clock,
     pins::PinStore,
 };
 use anyhow::{Context as _, anyhow, ensure};
 use proto::{
-    admin::servers::Tool,
+    admin::{pins::Settlement, servers::Tool},
     policy::{
         Policy, Posture, Risk,
         ir::Guards,
@@ -44,6 +45,12 @@ impl ProtectedServer {
         Ok(pinned_tools(&document))
     }
 
+    /// Settles the doubt about a definition, for each entry with the command that was last started.
+    pub(super) fn settle(&self, tool: &str, digest: &str) -> anyhow::Result<()> {
+        let answer = Settlement::new(tool, digest, clock::now().unix_ms);
+        WrapAnswers::open(&self.state(), self.pins()?)?.settle(answer.map_err(|why| anyhow!(why))?)
+    }
+
     /// What will happen at the target with this key, or else at the first.
     pub(super) fn outlook(
         &self,
@@ -67,6 +74,7 @@ impl ProtectedServer {
         Ok(ServerOutlook {
             target: Some(chosen.listed.clone()),
             targets: targets.iter().map(|own| own.listed.clone()).collect(),
+            exception_clients: chosen.clients_among(targets),
             ..self.outlook_under(chosen.rules.clone(), tools)?
         })
     }
@@ -79,7 +87,7 @@ impl ProtectedServer {
         let texts = rules.texts()?;
         let compiled = rules.compiled(&texts)?;
         let of_tool = |tool: &Tool| {
-            of_tool(
+            rules.outlook_of(
                 &compiled.policy,
                 &tool.clone().into(),
                 &Guess::of_shown(tool),
@@ -92,6 +100,7 @@ impl ProtectedServer {
             files: rules.policy_paths(),
             target: None,
             targets: Vec::new(),
+            exception_clients: Vec::new(),
             tools: tools.iter().map(of_tool).collect(),
             exceptions: self.exceptions()?,
         })
@@ -105,27 +114,31 @@ impl ProtectedServer {
         }
         let baseline = BaselineFile::new()?;
         let is_read_only = baseline.parse(&baseline.text()?)?.posture == Posture::ReadOnly;
-        let mut targets = self.targets()?;
+        let targets = self.targets()?;
         // A copy of an entry that has never started would match the exceptions of all values.
         let setups = targets.iter().filter_map(|own| own.rules.setup.as_ref());
         let started = BTreeSet::from_iter(setups.map(|own| Some(own.target.entry.clone())));
-        targets.retain(|own| own.rules.setup.is_some() || !started.contains(&own.rules.entry_hash));
+        let is_telling = |own: &&PresentTarget| {
+            own.rules.setup.is_some() || !started.contains(&own.rules.entry_hash)
+        };
         let listed = stored.iter().map(|own| {
             let mut listed = own.listed(ExceptionState::Lapsed);
             let holding = targets
                 .iter()
+                .filter(is_telling)
                 .filter(|target| own.holds_for(self, &target.rules));
             // It may have lapsed where it was given, and still hold in a worktree.
-            let closest = holding.map(|target| &target.listed).min_by_key(|target| {
+            let closest = holding.min_by_key(|target| {
                 (
-                    target.project != listed.project,
-                    Some(&target.client) != listed.client.as_ref(),
+                    target.listed.project != listed.project,
+                    Some(&target.listed.client) != listed.client.as_ref(),
                 )
             });
             if let Some(target) = closest {
-                listed.client = Some(target.client.clone());
+                listed.client = Some(target.listed.client.clone());
+                listed.clients = target.clients_among(&targets);
                 if self.scope != Scope::User {
-                    listed.project.clone_from(&target.project);
+                    listed.project.clone_from(&target.listed.project);
                 }
                 listed.state = if is_read_only && listed.what.tool().is_some() {
                     ExceptionState::Suspended
@@ -163,12 +176,45 @@ fn masks_in_force(rules: &CompiledRules) -> Vec<String> {
     all.into_iter().collect()
 }
 
-pub(super) fn of_tool(policy: &Policy, tool: &ToolDefinition, guess: &Guess) -> ToolOutlook {
-    let risk = guess.settled.worst().risk;
-    // The exception for a tool that calls others covers none of those.
-    let calls_others = guess.dispatch.is_some();
-    let runs_any_code = risk >= Risk::High && !calls_others && tool.runs_any_code();
-    let mut outlook = policy.outlook(&tool.name, &guess.risk(), runs_any_code);
-    outlook.varies |= calls_others && outlook.outcome != Outcome::Denied;
-    outlook
+impl PresentTarget {
+    /// The clients that share its exceptions whenever they start their entry as it was started.
+    pub(super) fn clients_among(&self, all: &[Self]) -> Vec<String> {
+        let alike = all
+            .iter()
+            .filter(|own| own.rules.entry_hash == self.rules.entry_hash);
+        let clients: BTreeSet<_> = alike.chain([self]).map(|own| &own.listed.client).collect();
+        clients.into_iter().cloned().collect()
+    }
+}
+
+impl Applicable {
+    /// `policy` is compiled from these rules.
+    pub(super) fn outlook_of(
+        &self,
+        policy: &Policy,
+        tool: &ToolDefinition,
+        guess: &Guess,
+    ) -> ToolOutlook {
+        let risk = guess.settled.worst().risk;
+        // The exception for a tool that calls others covers none of those.
+        let calls_others = guess.dispatch.is_some();
+        let runs_any_code = risk >= Risk::High && !calls_others && tool.runs_any_code();
+        let mut outlook = policy.outlook(&tool.name, &guess.risk(), runs_any_code);
+        outlook.varies |= calls_others && outlook.outcome != Outcome::Denied;
+        if outlook.outcome == Outcome::Asks
+            && guess.is_not_sure()
+            && self.has_last_values()
+            && policy.outlook(&tool.name, &guess.settled, false).outcome == Outcome::Passes
+        {
+            outlook.doubt = guess.digest.as_deref().map(str::to_owned);
+        }
+        outlook
+    }
+
+    /// Doubts are settled for the command that was last started, and a target with other values may
+    /// have another command.
+    pub(super) fn has_last_values(&self) -> bool {
+        let both = self.setup.as_ref().zip(self.servers[0].setups.last());
+        both.is_none_or(|(own, last)| own.target.values == last.target.values)
+    }
 }

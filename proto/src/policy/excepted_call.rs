@@ -6,6 +6,7 @@
 use crate::{
     mask::{is_written_back, names_secret, secrets_in},
     scan::{Value, value::Type},
+    schema::Schema,
 };
 use serde::Serialize;
 use serde_json::{Map, Value as Json};
@@ -18,6 +19,17 @@ pub struct ExceptedCall {
     pub arguments: Map<String, Json>,
     /// The arguments that may have any value, or be left out.
     pub any: Vec<String>,
+}
+
+/// Why an exception could match no valid call of its tool.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum UnmatchableCall {
+    /// The tool requires these arguments too.
+    Missing(Vec<String>),
+    /// This argument must have one of these types.
+    WrongType(String, String),
+    /// This argument has none of the values that the schema lists.
+    UnlistedValue(String),
 }
 
 impl ExceptedCall {
@@ -36,6 +48,41 @@ impl ExceptedCall {
             && secrets_in(arguments).is_empty()
             && !call.arguments.keys().any(|name| names_secret(name));
         is_fit.then_some(call)
+    }
+
+    /// Says why no call that the tool's schema allows could have these arguments.
+    pub fn check_against(&self, input_schema: &Json) -> Result<(), UnmatchableCall> {
+        let json = input_schema.to_string();
+        let schema = Schema::read(json.as_bytes());
+        let mut missing = Vec::new();
+        for (member, shape) in schema.members(Schema::ROOT) {
+            let name = member.name.to_string();
+            let Some(value) = self.arguments.get(&name) else {
+                if member.is_required && !self.any.contains(&name) {
+                    missing.push(name);
+                }
+                continue;
+            };
+            let kind = Value::new(value.to_string().as_bytes()).kind();
+            if shape.is_certain && !shape.types.contains(kind) {
+                let types: Vec<_> = shape.types.names().collect();
+                return Err(UnmatchableCall::WrongType(name, types.join(" or ")));
+            }
+            let lists_texts = shape.values().any(|own| own.kind() == Type::String);
+            if shape.is_certain
+                && kind == Type::String
+                && lists_texts
+                && !shape.takes_any_text
+                && !shape.values().any(|own| equals(own, value))
+            {
+                return Err(UnmatchableCall::UnlistedValue(name));
+            }
+        }
+        if missing.is_empty() {
+            Ok(())
+        } else {
+            Err(UnmatchableCall::Missing(missing))
+        }
     }
 
     /// `arguments` have passed the scanner, which rejects duplicate keys.
@@ -113,6 +160,40 @@ mod tests {
                 "{arguments}"
             );
             assert!(!call.covers("other", arguments.as_bytes()));
+        }
+    }
+
+    #[test]
+    fn an_exception_must_fit_the_schema_of_its_tool() {
+        use UnmatchableCall::*;
+        let schema = serde_json::json!({ "required": ["cmd", "ms"], "properties": {
+            "cmd": { "type": "string" },
+            "ms": { "type": "number" },
+            "shell": { "enum": ["sh", "zsh"] },
+            "user": { "anyOf": [{ "const": "root" }, { "type": "string" }] },
+        } });
+        for (arguments, any, expected) in [
+            (
+                r#"{"cmd":"ls","ms":5,"shell":"sh","user":"ana"}"#,
+                None,
+                None,
+            ),
+            (r#"{"cmd":"ls"}"#, Some("ms"), None),
+            (r#"{"cmd":"ls"}"#, None, Some(Missing(vec!["ms".into()]))),
+            (
+                r#"{"cmd":"ls","ms":"5s"}"#,
+                None,
+                Some(WrongType("ms".into(), "number".into())),
+            ),
+            (
+                r#"{"cmd":"ls","ms":5,"shell":"fish"}"#,
+                None,
+                Some(UnlistedValue("shell".into())),
+            ),
+        ] {
+            let mut call = ExceptedCall::of("run", arguments).unwrap();
+            call.any.extend(any.map(String::from));
+            assert_eq!(call.check_against(&schema).err(), expected, "{arguments}");
         }
     }
 

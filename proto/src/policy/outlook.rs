@@ -3,7 +3,7 @@
 //! [`Policy::outlook`] reads the same compiled rules that decide calls. The other types carry its
 //! answers, and a user's changes, between a protected server's file and whoever shows it.
 
-pub use super::excepted_call::ExceptedCall;
+pub use super::excepted_call::{ExceptedCall, UnmatchableCall};
 
 use super::{
     compile::{Check, Policy, Step},
@@ -35,6 +35,8 @@ pub struct ServerOutlook {
     pub target: Option<ListedTarget>,
     /// The targets among which that one was chosen.
     pub targets: Vec<ListedTarget>,
+    /// The clients for which a new exception at this target would hold.
+    pub exception_clients: Vec<String>,
     pub tools: Vec<ToolOutlook>,
     pub exceptions: Vec<ListedException>,
 }
@@ -66,6 +68,9 @@ pub struct ToolOutlook {
     pub runs_any_code: bool,
     /// The calls that pass although it asks.
     pub excepted_calls: Vec<ExceptedCall>,
+    /// The digest of its definition, if it would pass once the doubt about that is settled.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub doubt: Option<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize)]
@@ -76,6 +81,8 @@ pub struct ListedException {
     /// This and `project` say where it was given.
     pub client: Option<String>,
     pub project: Option<String>,
+    /// The clients whose entries it holds for. Once it has lapsed, only `client` is left.
+    pub clients: Vec<String>,
     pub state: ExceptionState,
 }
 
@@ -105,6 +112,15 @@ pub enum RuleChange {
     Set { tool: String, outcome: Outcome },
     Except(Exemption),
     Remove { id: String },
+}
+
+/// Says for which clients an exception holds. It follows an entry, in whichever file that stands.
+pub fn exception_reach(clients: &[String]) -> String {
+    let names = match clients {
+        [others @ .., last] if !others.is_empty() => format!("{} and {last}", others.join(", ")),
+        _ => clients.concat(),
+    };
+    format!("An exception holds for {names}, and for any other client that gets the same entry.")
 }
 
 impl Outcome {
@@ -166,6 +182,7 @@ impl Policy {
             varies: mildest != outcome || outcome != Outcome::Denied && has_conditions,
             runs_any_code,
             excepted_calls: passing.cloned().collect(),
+            doubt: None,
         }
     }
 

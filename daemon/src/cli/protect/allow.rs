@@ -1,15 +1,20 @@
-//! `tollgate protect --allow`, `--unmask` and `--revoke`.
+//! `tollgate protect --allow`, `--unmask`, `--revoke` and `--settle`.
 
 use super::{confirm, warn_of_outdated};
-use crate::protect::{
-    allow::{WantedException, revoke},
-    shown,
+use crate::{
+    cli::table::table,
+    protect::{
+        allow::{ServerDoubts, WantedException, revoke},
+        shown,
+    },
 };
 use std::{path::PathBuf, process::ExitCode};
 
 const OTHER_OPTIONS: [&str; 7] = [
     "posture", "include", "hooks", "undo", "yes", "dry_run", "json",
 ];
+/// How much of a tool's description a list shows.
+const DESCRIPTION_CHARS_MAX: usize = 100;
 
 #[derive(Debug, Default, clap::Args)]
 #[group(conflicts_with_all = OTHER_OPTIONS)]
@@ -33,11 +38,14 @@ pub(super) struct ExceptionArgs {
     /// Remove the exceptions of a server, or those for one tool or field
     #[arg(long, value_name = "SERVER[/NAME]", conflicts_with_all = ["allow", "with", "any_code", "unmask"])]
     revoke: Option<String>,
+    /// Show the tools of a server that ask only because their risk is in doubt, and let all pass
+    #[arg(long, value_name = "SERVER", conflicts_with_all = ["allow", "with", "any_code", "unmask", "revoke"])]
+    settle: Option<String>,
 }
 
 impl ExceptionArgs {
     pub(super) fn is_given(&self) -> bool {
-        self.named().is_some()
+        self.named().is_some() || self.settle.is_some()
     }
 
     fn named(&self) -> Option<&str> {
@@ -49,6 +57,9 @@ impl ExceptionArgs {
 }
 
 pub(super) fn run(args: &ExceptionArgs, files: &[PathBuf]) -> anyhow::Result<ExitCode> {
+    if let Some(name) = &args.settle {
+        return settle(name, files).map(|()| ExitCode::SUCCESS);
+    }
     if let Some(named) = &args.revoke {
         let (label, removed) = revoke(named, files)?;
         report!(
@@ -82,4 +93,31 @@ pub(super) fn run(args: &ExceptionArgs, files: &[PathBuf]) -> anyhow::Result<Exi
     );
     warn_of_outdated();
     Ok(ExitCode::SUCCESS)
+}
+
+fn settle(name: &str, files: &[PathBuf]) -> anyhow::Result<()> {
+    let doubts = ServerDoubts::find(name, files)?;
+    if doubts.tools.is_empty() {
+        report!("No tool of {name} has a doubt to settle: `tollgate tools` says why each asks.");
+        return Ok(());
+    }
+    let rows = doubts.tools.iter().map(|tool| {
+        let line = tool.description.trim().lines().next().unwrap_or_default();
+        let mut chars = line.chars();
+        let beginning: String = chars.by_ref().take(DESCRIPTION_CHARS_MAX).collect();
+        [
+            tool.name.clone(),
+            beginning + chars.next().map_or("", |_| "…"),
+        ]
+    });
+    print!("{}", table(&["TOOL", "DESCRIPTION"], &[], rows));
+    confirm(
+        "These ask only because Tollgate is not sure of them. Are they all harmless?",
+        "a person settles a doubt, so run this in a terminal",
+    )?;
+    doubts.settle()?;
+    report!(
+        "They pass until their definitions change, in every client that starts {name} with the same command or URL."
+    );
+    Ok(())
 }

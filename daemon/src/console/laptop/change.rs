@@ -1,19 +1,26 @@
 //! The forms that change the rules of a protected server.
 
-use super::{outlook, reach_of_changes};
+use super::{SHARED_EXCEPTIONS, outlook, reach_of_changes};
 use crate::console::{
     Failure, Page, Reply, Section, Visit,
-    ui::{self, Icon, field::hidden},
+    ui::{self, Icon, field::hidden, words},
 };
 use axum::{Router, routing::post};
 use http::StatusCode;
 use maud::html;
-use proto::policy::outlook::{ExceptedCall, Exemption, Outcome, RuleChange};
+use proto::{
+    admin::{pins::SettleTool, servers::GetTools},
+    policy::outlook::{ExceptedCall, Exemption, Outcome, RuleChange, ServerOutlook},
+};
 use serde::Deserialize;
+
+/// For whom a doubt is settled.
+const ANY_CLIENT: &str = "in every client that starts this server with the same command or URL";
 
 pub(in crate::console) fn router() -> Router {
     Router::new()
         .route("/servers/outcome", post(set_outcome))
+        .route("/servers/settle-all", post(settle_all))
         .route("/servers/allow-call", post(allow_call))
         .route("/servers/unmask", post(unmask))
         .route("/servers/remove-exception", post(remove_exception))
@@ -29,18 +36,33 @@ struct ServerForm {
     confirmed: bool,
 }
 
-async fn apply(visit: &Visit, change: RuleChange, mut done: String) -> Reply {
+/// The outlook at the target that the form names.
+async fn chosen_outlook(visit: &Visit) -> Result<ServerOutlook, Failure> {
+    let ServerForm { name, target, .. } = visit.form()?;
+    let first = outlook(visit, &name, None).await?;
+    let mut others = first.targets.iter().skip(1);
+    let chosen = others.find(|own| Some(&own.id) == target.as_ref());
+    match chosen.map(|own| own.key.clone()) {
+        Some(key) => outlook(visit, &name, Some(key)).await,
+        None => Ok(first),
+    }
+}
+
+/// Adds to a report how far its change reaches.
+async fn with_reach(visit: &Visit, done: String) -> String {
+    let outlook = chosen_outlook(visit).await.ok();
+    match outlook.as_ref().and_then(reach_of_changes) {
+        Some(reach) => format!("{done} {reach}"),
+        None => done,
+    }
+}
+
+async fn apply(visit: &Visit, change: RuleChange, done: String) -> Reply {
     let ServerForm {
         name,
         target,
         confirmed,
     } = visit.form()?;
-    if !matches!(change, RuleChange::Remove { .. })
-        && let Ok(outlook) = outlook(visit, &name, None).await
-        && let Some(reach) = reach_of_changes(&outlook)
-    {
-        done = format!("{done} {reach}");
-    }
     let changed =
         visit.local(move |local| local.change_rules(&name, target.as_deref(), &change, confirmed));
     visit.go_back(changed.await.map(|()| done))
@@ -56,13 +78,15 @@ async fn set_outcome(visit: Visit) -> Reply {
         name, confirmed, ..
     } = visit.form()?;
     let Form { tool, outcome } = visit.form()?;
-    if outcome == Outcome::Passes && !confirmed {
-        let tools = outlook(&visit, &name, None).await?.tools;
-        if tools
-            .iter()
-            .any(|own| own.name == tool && own.runs_any_code)
-        {
+    if outcome == Outcome::Passes {
+        let tools = chosen_outlook(&visit).await?.tools;
+        let now = tools.into_iter().find(|own| own.name == tool);
+        if !confirmed && now.as_ref().is_some_and(|own| own.runs_any_code) {
             return confirm_any_code(&visit, &name, &tool);
+        }
+        if now.is_some_and(|own| own.doubt.is_some()) {
+            let done = format!("`{tool}` now passes until its definition changes, {ANY_CLIENT}.");
+            return apply(&visit, RuleChange::Set { tool, outcome }, done).await;
         }
     }
     let done = match outcome {
@@ -70,7 +94,41 @@ async fn set_outcome(visit: Visit) -> Reply {
         Outcome::Asks => format!("`{tool}` now asks you."),
         Outcome::Denied => format!("`{tool}` is now denied."),
     };
+    let done = with_reach(&visit, done).await;
     apply(&visit, RuleChange::Set { tool, outcome }, done).await
+}
+
+/// The form has the digests, so that it settles only the definitions that were shown.
+async fn settle_all(visit: Visit) -> Reply {
+    let ServerForm { name: server, .. } = visit.form()?;
+    let fields: Vec<(String, String)> = visit.form()?;
+    let request = GetTools {
+        server: server.clone(),
+        ..GetTools::default()
+    };
+    let tools = visit.call(request).await?.tools;
+    let digests = fields.into_iter().filter(|(name, _)| name == "digest");
+    let answers = digests.map(|(_, digest)| {
+        let tool = tools
+            .iter()
+            .find(|own| own.digest.as_ref() == Some(&digest))?;
+        Some(SettleTool {
+            server: server.clone(),
+            tool: tool.name.clone(),
+            digest,
+        })
+    });
+    let Some(answers) = answers.collect::<Option<Vec<_>>>() else {
+        let why = "Nothing was changed, because a definition has changed meanwhile: look again.";
+        return visit.go_back(Err(Failure::new(StatusCode::CONFLICT, why)));
+    };
+    let count = words::counted(answers.len(), "doubt");
+    for answer in answers {
+        if let Err(failure) = visit.call(answer).await {
+            return visit.go_back(Err(failure));
+        }
+    }
+    visit.go_back(Ok(format!("You have settled {count}, {ANY_CLIENT}.")))
 }
 
 async fn allow_call(visit: Visit) -> Reply {
@@ -87,6 +145,7 @@ async fn allow_call(visit: Visit) -> Reply {
         )
     })?;
     let done = format!("`{tool}` no longer asks about exactly these arguments.");
+    let done = with_reach(&visit, done).await;
     apply(&visit, RuleChange::Except(Exemption::Call(call)), done).await
 }
 
@@ -106,6 +165,7 @@ async fn unmask(visit: Visit) -> Reply {
             format!("The baseline no longer masks `{field}`."),
         ),
     };
+    let done = with_reach(&visit, done).await;
     apply(&visit, RuleChange::Except(exemption), done).await
 }
 
@@ -135,7 +195,8 @@ pub(in crate::console) fn confirm_any_code(visit: &Visit, server: &str, tool: &s
                     b { (ui::text(tool)) " on " (ui::text(server)) " can run any code. " }
                     "An agent could then delete or send away whatever this server reaches, and you would not be asked."
                 }))
-                p { "To let only one command pass, approve it once, and choose " b { "Always allow" } " beside it on the server's page." }
+                p { (SHARED_EXCEPTIONS) }
+                p { "To let only one command pass, approve it twice, and choose " b { "Always allow" } " beside it on the server's page." }
             }
             footer {
                 a.button href=(visit.return_url()) data-focus { (Icon::Back) "Leave it as it is" }

@@ -17,7 +17,11 @@ use super::{
 };
 use crate::admin::{GuardedClient, Unprotected};
 use maud::{Markup, html};
-use proto::policy::outlook::{ListedTarget, Outcome, ServerOutlook};
+use proto::policy::outlook::{ListedTarget, Outcome, ServerOutlook, exception_reach};
+
+/// For pages that offer an exception, and do not know the server's other entries.
+pub(super) const SHARED_EXCEPTIONS: &str = "An exception holds for every client that has the same \
+    entry for this server. The server's page names them.";
 
 const OUTCOMES: [Outcome; 3] = [Outcome::Passes, Outcome::Asks, Outcome::Denied];
 
@@ -41,11 +45,14 @@ async fn outlook(
 }
 
 /// Which of a server's entries a change affects, if it has several.
-fn reach_of_changes(outlook: &ServerOutlook) -> Option<&'static str> {
-    (outlook.targets.len() > 1).then_some(
-        "Denying a tool, or undoing that, holds for all entries and clones. \
-         An exception holds only for the chosen entry and its values.",
-    )
+fn reach_of_changes(outlook: &ServerOutlook) -> Option<String> {
+    (outlook.targets.len() > 1).then(|| {
+        format!(
+            "Denying a tool, or undoing that, holds for all entries and clones. {} \
+             It lapses when that entry's values change.",
+            exception_reach(&outlook.exception_clients)
+        )
+    })
 }
 
 /// How many tools have each outcome.

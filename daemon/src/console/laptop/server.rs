@@ -30,6 +30,8 @@ use proto::{
 
 /// Most approved calls that are offered as exceptions.
 const OFFERS_MAX: usize = 3;
+/// Most doubts that one click settles. Each is named beside the button.
+const DOUBTS_MAX: usize = 200;
 
 pub(in crate::console) async fn show(visit: Visit) -> Reply {
     #[derive(serde::Deserialize)]
@@ -46,8 +48,6 @@ pub(in crate::console) async fn show(visit: Visit) -> Reply {
         visit.call(GetTools {
             server: name.clone(),
             search: listing.text(),
-            skip: listing.skip(),
-            limit: Some(listing.rows),
             ..GetTools::default()
         }),
         visit.call(GetHealth {
@@ -133,9 +133,9 @@ fn exception(listed: &ListedException) -> Markup {
                 Exemption::Mask => "The baseline masks nothing",
                 Exemption::MaskOfField(field) => { "No mask for " code { (ui::text(field)) } }
             } }
-            @if let Some(client) = &listed.client {
+            @if !listed.clients.is_empty() {
                 span.call.muted.small {
-                    (client_in(client, listed.project.as_deref()))
+                    (client_in(&listed.clients.join(", "), listed.project.as_deref()))
                     @if listed.project.is_none() { " in every project" }
                 }
             }
@@ -183,13 +183,13 @@ impl RuleCards<'_> {
             Ok(found) => html! {
                 (summary(outlook))
                 @if let Some(reach) = reach_of_changes(outlook) { p.tally { (reach) } }
-                @if found.total == 0 { (ui::nothing("No tool is found.")) }
+                @let rows = self.sorted(&found.tools);
+                (self.doubts(&rows))
+                @if rows.is_empty() { (ui::nothing("No tool is found.")) }
                 ul.items.next-calls {
-                    @for tool in &found.tools {
-                        @if let Some(own) = outlook.tools.iter().find(|own| own.name == tool.name) { (self.tool(tool, own)) }
-                    }
+                    @for (tool, own) in listing.rows(&rows) { (self.tool(tool, own)) }
                 }
-                (listing.pager(self.visit, found.total))
+                (listing.pager(self.visit, rows.len()))
             },
             Err(failure) => ui::empty(
                 Icon::Server,
@@ -208,6 +208,41 @@ impl RuleCards<'_> {
             search,
             html! { (body) (self.sources()) },
         )
+    }
+
+    /// The tools that ask come first, and among them those of which the guess is sure.
+    fn sorted<'t>(&'t self, tools: &'t [Tool]) -> Vec<(&'t Tool, &'t ToolOutlook)> {
+        let outlook = |tool: &Tool| self.outlook.tools.iter().find(|own| own.name == tool.name);
+        let mut rows: Vec<_> = tools
+            .iter()
+            .filter_map(|tool| Some((tool, outlook(tool)?)))
+            .collect();
+        rows.sort_by_key(|(_, own)| (own.outcome != Outcome::Asks, own.doubt.is_some()));
+        rows
+    }
+
+    /// One answer for all the tools that ask only because of a doubt.
+    fn doubts(&self, rows: &[(&Tool, &ToolOutlook)]) -> Markup {
+        let doubted = rows
+            .iter()
+            .filter_map(|(_, own)| Some((&own.name, own.doubt.as_ref()?)));
+        let doubted: Vec<_> = doubted.take(DOUBTS_MAX).collect();
+        let button = html! {
+            @for (_, digest) in &doubted { (hidden("digest", digest)) }
+            button.button.small { "Let these " (doubted.len()) " pass" }
+        };
+        html! {
+            @if doubted.len() > 1 {
+                div.doubts #doubts {
+                    p {
+                        "These ask only because Tollgate is not sure of them: "
+                        @for (at, (name, _)) in doubted.iter().enumerate() { @if at > 0 { ", " } code { (ui::text(name)) } }
+                        ". If they are harmless, they can pass until their definitions change."
+                    }
+                    (self.form("servers/settle-all", button))
+                }
+            }
+        }
     }
 
     fn tool(&self, tool: &Tool, outlook: &ToolOutlook) -> Markup {
@@ -232,29 +267,32 @@ impl RuleCards<'_> {
                         p.call.small.excepted { (Icon::Check) " Passes: " code { (ui::text(&call.to_string())) } }
                     }
                 }
-                @if outlook.outcome == Outcome::Asks { (servers::settle_button(self.visit, self.server, tool)) }
                 (self.form("servers/outcome", choice))
             }
         }
     }
 
     /// The approved calls that would ask again. A question inside a client has no card under
-    /// Approvals, so its narrow exception is offered here.
+    /// Approvals, so its narrow exception is offered here. A command must have been approved
+    /// twice, since most are meant to run once.
     fn offers(&self, lines: &[AuditLine]) -> Vec<ExceptedCall> {
         let approved = lines
             .iter()
             .filter(|line| other(line, "consent") == Some("approved"));
         let calls = approved
             .filter_map(|line| ExceptedCall::of(line.tool.as_deref()?, other(line, "arguments")?));
+        let calls: Vec<_> = calls.collect();
         let mut offers = Vec::new();
-        for call in calls {
+        for call in &calls {
+            let is_repeated = calls.iter().filter(|own| *own == call).count() > 1;
             let asks = self.outlook.tools.iter().any(|own| {
                 own.name == call.tool
                     && own.outcome == Outcome::Asks
-                    && !own.excepted_calls.contains(&call)
+                    && !own.excepted_calls.contains(call)
+                    && (is_repeated || !own.runs_any_code)
             });
-            if asks && offers.len() < OFFERS_MAX && !offers.contains(&call) {
-                offers.push(call);
+            if asks && offers.len() < OFFERS_MAX && !offers.contains(call) {
+                offers.push(call.clone());
             }
         }
         offers

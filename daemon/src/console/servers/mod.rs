@@ -324,7 +324,7 @@ fn tool_row(
 }
 
 /// The form has the digest, so that it settles only the definition that was shown.
-pub(super) fn settle_button(visit: &Visit, server: &str, tool: &Tool) -> Markup {
+fn settle_button(visit: &Visit, server: &str, tool: &Tool) -> Markup {
     let digest = tool
         .digest
         .as_ref()

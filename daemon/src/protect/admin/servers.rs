@@ -4,10 +4,7 @@
 use super::{Entry, Wraps, refusal, trail};
 use crate::{
     clock,
-    protect::{
-        shown,
-        wraps::{answers::WrapAnswers, block_on},
-    },
+    protect::{shown, wraps::block_on},
 };
 use anyhow::{anyhow, ensure};
 use http::StatusCode;
@@ -15,7 +12,7 @@ use proto::{
     admin::{
         control::{Resource, Resources, Search, SearchPage, Show, Shown},
         members::Done,
-        pins::{Changes, SettleTool, Settlement},
+        pins::{Changes, SettleTool},
         servers::{GetHealth, Health, HealthList, HealthState},
         trail::{AuditLine, GetAudit},
     },
@@ -193,9 +190,7 @@ impl Entry {
     }
 
     pub(super) fn settle(&self, request: &SettleTool) -> anyhow::Result<Done> {
-        let answer = Settlement::new(&request.tool, &request.digest, clock::now().unix_ms);
-        WrapAnswers::open(&self.server.state(), self.server.pins()?)?
-            .settle(answer.map_err(|why| anyhow!(why))?)?;
+        self.server.settle(&request.tool, &request.digest)?;
         Ok(Done {})
     }
 

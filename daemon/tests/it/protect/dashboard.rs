@@ -80,6 +80,139 @@ fn laptop_with_shell() -> (Laptop, Played) {
     (laptop, server)
 }
 
+/// A server with `hinted` ordinary edits, one deletion and three unknown tools, which all have a
+/// `destructiveHint`, and one tool that reads.
+fn laptop_with_hints(hinted: usize) -> (Laptop, Played) {
+    let edits = (0..hinted).map(|number| format!("update_note_{number}"));
+    let others = ["delete_note", "frobnicate", "gronk", "zorch"].map(String::from);
+    let mut list = played::tools(edits.chain(others).chain(["find_notes".to_owned()]));
+    for tool in &mut list["tools"].as_array_mut().unwrap()[..hinted + 4] {
+        tool["annotations"] = json!({ "destructiveHint": true });
+    }
+    let server = played(false, move |asked| match asked.method {
+        "tools/list" => asked.result(list.clone()),
+        "tools/call" => asked.text("done"),
+        _ => asked.raw("405 No", ""),
+    });
+    let entry = json!({ "type": "http", "url": server.entry()["url"] });
+    let laptop = Laptop::of(SHOP, &json!({ "demo": entry }));
+    laptop.protect("--yes").unwrap();
+    (laptop, server)
+}
+
+fn asks(wrap: &mut Piped, tool: &str) -> bool {
+    code(&wrap.call(tool, &json!({}))) == Some("approval")
+}
+
+#[test]
+fn a_hint_on_all_of_ten_writing_tools_asks_nothing_under_protect_alone() {
+    let tools = ["update_note_0", "delete_note", "frobnicate"];
+    for (hinted, expected) in [(5, [true; 3]), (6, [false, true, true])] {
+        let (laptop, server) = laptop_with_hints(hinted);
+        let mut wrap = laptop.start("home/shop").initialized();
+        assert_eq!(tools.map(|tool| asks(&mut wrap, tool)), expected);
+        wrap.finish();
+        let page = laptop.dashboard().tab.page(SERVER_PAGE);
+        assert_eq!(tools.map(|tool| outcome(&page, tool) == "asks"), expected);
+
+        let policy = "version: \"1\"\ndefault: allow\nposture: ask\n";
+        laptop.write("home/ask.yaml", policy);
+        let mut command = laptop.program_in("home", "tollgate");
+        command.args(["wrap", "--policy", "ask.yaml", "--hold", "0s", "--upstream"]);
+        command.arg(server.entry()["url"].as_str().unwrap());
+        assert!(asks(
+            &mut Piped::start(&mut command).initialized(),
+            tools[0]
+        ));
+    }
+}
+
+#[test]
+fn one_control_settles_a_doubt_and_one_answer_settles_all() {
+    let (laptop, _server) = laptop_with_hints(6);
+    let dashboard = laptop.dashboard();
+    let tab = &dashboard.tab;
+    let mut wrap = start_with_tools(&laptop, tab);
+    let page = tab.page(SERVER_PAGE);
+    let rows = page.split(r#"data-tool=""#).skip(1);
+    let order: Vec<_> = rows.filter_map(|row| row.split('"').next()).collect();
+    assert_eq!(
+        order[..5],
+        ["delete_note", "frobnicate", "gronk", "zorch", "find_notes"]
+    );
+    assert!(!page.contains(r#"servers/settle""#), "{page}");
+    let digests = |page: &str| -> Vec<String> {
+        let fields = page.split(r#"name="digest" value=""#).skip(1);
+        fields.map(|rest| rest[..32].to_owned()).collect()
+    };
+    let settle_all = |digests: &[String]| {
+        let fields: Vec<_> = digests.iter().map(|own| ("digest", &**own)).collect();
+        change(tab, "servers/settle-all", &fields)
+    };
+    let mut shown = digests(&page);
+    assert_eq!(shown.len(), 3);
+
+    let passes = [("tool", "frobnicate"), ("outcome", "passes")];
+    let page = change(tab, "servers/outcome", &passes);
+    assert_says(&page, "until its definition changes");
+    assert!(!laptop.holds("home/.config/tollgate/policies", "frobnicate"));
+    let tools = ["frobnicate", "gronk", "zorch", "delete_note"];
+    let mut asking = || tools.map(|tool| asks(&mut wrap, tool));
+    assert_eq!(asking(), [false, true, true, true]);
+
+    shown[0] = "0".repeat(32);
+    assert_says(&settle_all(&shown), "Nothing was changed");
+    assert_eq!(asking(), [false, true, true, true]);
+    assert!(digests(&settle_all(&digests(&page))).is_empty());
+    assert_eq!(asking(), [false, false, false, true]);
+}
+
+#[test]
+fn one_yes_at_a_terminal_settles_the_doubts_that_no_rule_asks_about() {
+    let (laptop, _server) = laptop_with_hints(6);
+    let policy = "version: \"1\"\ndefault: allow\ntools: { zorch: { approve: [{}] } }\n";
+    fs::write(laptop.policy("home/shop"), policy).unwrap();
+    let mut wrap = start_with_tools(&laptop, &laptop.dashboard().tab);
+    let tools = ["frobnicate", "gronk", "zorch", "delete_note"];
+    assert_says(
+        &laptop.protect("--settle demo").unwrap_err(),
+        "in a terminal",
+    );
+    let question = laptop.answering("n", "--settle demo").unwrap_err();
+    assert_eq!(
+        tools.map(|tool| question.contains(tool)),
+        [true, true, false, false]
+    );
+    assert_eq!(tools.map(|tool| asks(&mut wrap, tool)), [true; 4]);
+    laptop.answering("y", "--settle demo").unwrap();
+    assert_eq!(
+        tools.map(|tool| asks(&mut wrap, tool)),
+        [false, false, true, true]
+    );
+    assert_says(&laptop.protect("--settle demo").unwrap(), "No tool");
+}
+
+#[test]
+fn a_command_is_offered_as_an_exception_once_it_was_approved_twice() {
+    let (laptop, _server) = laptop_with_shell();
+    let dashboard = laptop.dashboard();
+    let tab = &dashboard.tab;
+    let mut wrap = start_with_tools(&laptop, tab);
+    for command in ["rm -r docs", "npm test", "npm test"] {
+        let arguments = json!({ "command": command });
+        wrap.call("run_command", &arguments);
+        answer(tab, "true");
+        assert_eq!(code(&wrap.call("run_command", &arguments)), None);
+    }
+    wrap.finish();
+    let page = tab.page(SERVER_PAGE);
+    let offers = between(&page, "Approved lately", "</section>");
+    assert!(
+        offers.contains("npm test") && !offers.contains("rm -r"),
+        "{offers}"
+    );
+}
+
 #[test]
 fn each_choice_on_the_page_of_a_server_is_what_the_next_call_gets() {
     let laptop = Laptop::protected();

@@ -7,7 +7,7 @@ use support::{
     played::{Played, played},
     setups::{
         import::assert_says,
-        protect::{Laptop, SHOP, target_field},
+        protect::{Laptop, SHOP, demo_entry, target_field},
         rules::code,
     },
 };
@@ -17,15 +17,22 @@ const PASSWORD: &str = "x7Gq2pLm9Rt4";
 
 /// A running shell server, whose tools have been listed.
 fn shell() -> (Laptop, Piped, Played) {
-    let server = played(false, |asked| match asked.method {
+    let server = played(false, |asked| {
+        match asked.method {
         "tools/list" => asked.result(json!({ "tools": [
             { "name": "get_settings", "inputSchema": { "type": "object" } },
             { "name": "run_command", "inputSchema": { "type": "object", "properties": {
                 "command": { "type": "string" }, "cwd": { "type": "string" },
                 "timeout": { "type": "integer" },
             } } },
+            { "name": "start_process", "inputSchema": {
+                "type": "object",
+                "required": ["command", "timeout_ms"],
+                "properties": { "command": { "type": "string" }, "timeout_ms": { "type": "number" } },
+            } },
         ] })),
         _ => asked.text(json!({ "app_token": APP_TOKEN, "password": PASSWORD })),
+    }
     });
     let entry = json!({ "type": "http", "url": server.entry()["url"] });
     let laptop = Laptop::of(SHOP, &json!({ "demo": entry }));
@@ -100,6 +107,77 @@ fn a_misspelt_name_is_rejected_and_a_whole_shell_takes_a_second_step() {
         assert_eq!(run(&mut wrap, json!({ "command": "ls" })), "runs");
         laptop.protect("--revoke demo").unwrap();
     }
+}
+
+#[test]
+fn an_exception_that_can_match_no_valid_call_is_refused() {
+    let (laptop, mut wrap, _server) = shell();
+    let allow = |rest: &str| {
+        let line = format!("--allow demo/start_process --with command=make {rest}");
+        laptop.answering("y", &line)
+    };
+    assert_says(&allow("").unwrap_err(), "--with-any timeout_ms");
+    assert_says(
+        &allow("--with timeout_ms=5s").unwrap_err(),
+        "`timeout_ms` must be of the type number",
+    );
+    assert_says(
+        &laptop.run_in("home/shop", "status").unwrap(),
+        "no exceptions",
+    );
+    allow("--with-any timeout_ms").unwrap();
+    let call = json!({ "command": "make", "timeout_ms": 5 });
+    assert_eq!(code(&wrap.call("start_process", &call)), None);
+}
+
+#[test]
+fn an_exception_names_the_clients_for_which_it_holds() {
+    let files = [
+        "home/.claude.json",
+        "home/.gemini/settings.json",
+        "home/.cursor/mcp.json",
+    ];
+    let mut servers = json!({ "mcpServers": { "demo": demo_entry() } });
+    let laptop = Laptop::with(files[0], &servers.to_string());
+    laptop.write(files[1], &servers.to_string());
+    servers["mcpServers"]["demo"]["env"] = json!({ "DB": "production" });
+    laptop.write(files[2], &servers.to_string());
+    laptop.protect("--yes").unwrap();
+    let deletes = |file| {
+        let entry = &laptop.json(file)["mcpServers"]["demo"];
+        let mut wrap = laptop.start_entry("home/shop", entry).initialized();
+        let reply = wrap.call("delete_customer", &json!({}));
+        wrap.finish();
+        code(&reply).is_none()
+    };
+    assert!(!deletes(files[0]));
+
+    // Gemini CLI has not started its entry yet, and counts all the same.
+    let both = "holds for Claude Code and Gemini CLI,";
+    assert_says(&laptop.dashboard().entry_page("demo", files[0]), both);
+    let line = format!("--allow demo/delete_customer {}", laptop.path(files[0]));
+    assert_says(&laptop.answering("n", &line).unwrap_err(), both);
+    laptop.answering("y", &line).unwrap();
+    let listed = || {
+        let status = laptop.run_in("home/shop", "status --json").unwrap();
+        status.lines().next().unwrap().parse::<Value>().unwrap()["exceptions"][0]["clients"].take()
+    };
+    assert_eq!(listed(), json!(["Claude Code", "Gemini CLI"]));
+    assert_eq!(files.map(deletes), [true, true, false]);
+    assert_eq!(listed(), json!(["Claude Code", "Gemini CLI"]));
+}
+
+#[test]
+fn a_change_of_the_rules_is_recorded() {
+    let (laptop, _wrap, _server) = shell();
+    laptop.answering("y", "--unmask demo").unwrap();
+    laptop.protect("--revoke demo").unwrap();
+    let trail = laptop.read("home/.local/state/tollgate/wrap/demo@shop/audit.jsonl");
+    let lines = trail.lines().map(|line| line.parse::<Value>().unwrap());
+    let actions: Vec<_> = lines
+        .filter_map(|line| line.get("action").cloned())
+        .collect();
+    assert_eq!(actions, ["exception.add", "exception.remove"]);
 }
 
 #[test]
