@@ -165,11 +165,13 @@ impl ServerDoubts {
     /// `files` are those that the command names.
     pub(crate) fn find(name: &str, files: &[PathBuf]) -> anyhow::Result<Self> {
         let mut found = NamedServer::find(name, &discovery::files(files)?.documents)?;
+        let rules = found.targets.first().map(|own| &own.rules);
         ensure!(
-            found
-                .targets
-                .first()
-                .is_none_or(|own| own.rules.has_last_values()),
+            rules.is_none_or(|own| !own.is_of_hook()),
+            "the hook sees no definitions of {name}, so let each tool pass with `tollgate protect --allow {name}/TOOL`"
+        );
+        ensure!(
+            rules.is_none_or(|own| own.can_settle()),
             "{name} has last started with another command, URL or variable: start its client here first"
         );
         let server = found.servers.remove(0);

@@ -105,7 +105,8 @@ impl Applicable {
             texts,
             settled: None,
         };
-        let find = |name| ChangedTool::find(name, &self.servers[0].tools().unwrap_or_default());
+        let tools = self.as_judged(&self.servers[0].tools().unwrap_or_default());
+        let find = |name| ChangedTool::find(name, &tools);
         match change {
             RuleChange::Set { tool, outcome } => {
                 let mut tool = find(tool.as_str())?;

@@ -22,6 +22,7 @@ use super::{
 };
 use crate::{
     audit::DirectoryTrail,
+    catalog::NAME_ONLY,
     client_files::hooks::{HookClient, Phase},
     pins::PinStore,
     view::{PinMode, ServerRules},
@@ -35,7 +36,6 @@ use report::Report;
 use serde_json::{Map, Value, json};
 use std::time::Duration;
 
-const NAME_ONLY: &str = "tollgate/name-only";
 /// The name of the pins that have the tools which the hook has been told of.
 pub(super) const PINS: &str = "hook";
 

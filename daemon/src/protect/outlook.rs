@@ -4,7 +4,7 @@ use super::{
     named::NOT_PROTECTED,
     registry::Applicable,
     rules::{BaselineFile, CompiledRules},
-    server::{ProtectedServer, Scope},
+    server::{ProtectedServer, Scope, StartedSetup},
     targets::PresentTarget,
     wraps::{answers::WrapAnswers, block_on},
 };
@@ -37,12 +37,7 @@ impl ProtectedServer {
 
     /// The tools that its client has last listed.
     pub(crate) fn tools(&self) -> anyhow::Result<Vec<Tool>> {
-        let (document, _) = block_on(self.pins()?.read(""))?.map_err(|why| anyhow!(why))?;
-        ensure!(
-            document.has_pins(),
-            "its client has not asked for its tools yet"
-        );
-        Ok(pinned_tools(&document))
+        tools_in(&self.pins()?)
     }
 
     /// Settles the doubt about a definition, for each entry with the command that was last started.
@@ -101,7 +96,7 @@ impl ProtectedServer {
             target: None,
             targets: Vec::new(),
             exception_clients: Vec::new(),
-            tools: tools.iter().map(of_tool).collect(),
+            tools: rules.as_judged(tools).iter().map(of_tool).collect(),
             exceptions: self.exceptions()?,
         })
     }
@@ -150,6 +145,15 @@ impl ProtectedServer {
         });
         Ok(listed.collect())
     }
+}
+
+fn tools_in(pins: &PinStore) -> anyhow::Result<Vec<Tool>> {
+    let (document, _) = block_on(pins.read(""))?.map_err(|why| anyhow!(why))?;
+    ensure!(
+        document.has_pins(),
+        "its client has not asked for its tools yet"
+    );
+    Ok(pinned_tools(&document))
 }
 
 fn masks_in_force(rules: &CompiledRules) -> Vec<String> {
@@ -203,7 +207,7 @@ impl Applicable {
         outlook.varies |= calls_others && outlook.outcome != Outcome::Denied;
         if outlook.outcome == Outcome::Asks
             && guess.is_not_sure()
-            && self.has_last_values()
+            && self.can_settle()
             && policy.outlook(&tool.name, &guess.settled, false).outcome == Outcome::Passes
         {
             outlook.doubt = guess.digest.as_deref().map(str::to_owned);
@@ -212,9 +216,27 @@ impl Applicable {
     }
 
     /// Doubts are settled for the command that was last started, and a target with other values may
-    /// have another command.
-    pub(super) fn has_last_values(&self) -> bool {
-        let both = self.setup.as_ref().zip(self.servers[0].setups.last());
-        both.is_none_or(|(own, last)| own.target.values == last.target.values)
+    /// have another command. Under the hook, a definition changes with the arguments of each call.
+    pub(super) fn can_settle(&self) -> bool {
+        let last = self.servers[0].setups.iter().rfind(|own| !own.is_of_hook());
+        let both = self.setup.as_ref().zip(last);
+        !self.is_of_hook() && both.is_none_or(|(own, last)| own.target.values == last.target.values)
+    }
+
+    pub(super) fn is_of_hook(&self) -> bool {
+        self.setup.as_ref().is_some_and(StartedSetup::is_of_hook)
+    }
+
+    /// The hook knows a tool by its last call, even if another client lists it through `wrap`.
+    pub(super) fn as_judged(&self, listed: &[Tool]) -> Vec<Tool> {
+        let server = &self.servers[0];
+        let pins = PinStore::by_fingerprint(&server.state(), super::hook::PINS, &server.name);
+        let called = self.is_of_hook().then(|| tools_in(&pins).ok());
+        let called = called.flatten().unwrap_or_default();
+        let judged = |tool: &Tool| {
+            let found = called.iter().find(|own| own.name == tool.name);
+            found.unwrap_or(tool).clone()
+        };
+        listed.iter().map(judged).collect()
     }
 }

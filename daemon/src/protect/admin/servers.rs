@@ -20,6 +20,7 @@ use proto::{
     policy::outlook::ServerOutlook,
     time::parse_rfc3339,
 };
+use std::collections::BTreeSet;
 
 /// The calls of this span are counted, as in a gateway.
 const RECENT_MS: u64 = 5 * 60_000;
@@ -142,13 +143,20 @@ impl Entry {
     fn resource(&self) -> Resource {
         let server = &self.server;
         let mut locations = Vec::from_iter(server.present_locations());
-        let has_left = locations.is_empty() && !server.locations.is_empty();
+        let targets = server.is_hooked().then(|| server.targets().ok());
+        let hooked = targets.iter().flatten().flatten();
+        let hooked: BTreeSet<_> = hooked
+            .filter(|own| own.rules.is_of_hook())
+            .map(|own| format!("{}, through its hook", own.listed.client))
+            .collect();
+        let has_left = locations.is_empty() && hooked.is_empty() && !server.locations.is_empty();
         if has_left {
             locations.extend(&server.locations);
         }
         let files = locations
             .iter()
-            .map(|own| format!("{}, {}", own.client.client().name, shown(&own.file)));
+            .map(|own| format!("{}, {}", own.client.client().name, shown(&own.file)))
+            .chain(hooked);
         let mut why = Vec::from_iter(self.problem());
         let state = if has_left {
             why = vec!["its client's file no longer has this protected entry".to_owned()];

@@ -312,3 +312,23 @@ fn the_dashboard_denies_a_tool_that_only_the_hook_has_seen() {
     assert_says(&call.before().denial(), "[POLICY DENIED]");
     assert_says(&dashboard.tab.page(""), "All its MCP tools are guarded");
 }
+
+#[test]
+fn a_tool_in_doubt_that_the_dashboard_lets_pass_does_so_with_any_arguments() {
+    let laptop = hooked();
+    let call = till(&laptop, "storage");
+    assert!(matches!(call.before(), Verdict::Asks(_)));
+    assert_says(&laptop.protect("--settle till").unwrap_err(), "--allow");
+    let dashboard = laptop.dashboard();
+    let page = dashboard.tab.page("servers/show?name=till");
+    assert_says(&page, "Claude Code, through its hook");
+    let fields = [
+        ("name", "till"),
+        support::setups::protect::target_field(&page),
+        ("tool", "storage"),
+        ("outcome", "passes"),
+    ];
+    dashboard.tab.submit("servers/outcome", &fields);
+    let call = call.with("tool_input", json!({ "bucket": "logs" }));
+    assert_eq!(call.before(), Verdict::Runs);
+}
