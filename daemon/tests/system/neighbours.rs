@@ -93,7 +93,9 @@ fn credits_only_with_allow_excess(operator: &Operator) {
 #[test]
 #[ignore = "run by .ci/long upgrade"]
 fn todays_command_operates_the_gateways_of_earlier_releases() {
-    for release in ["e0417b9", "597c760", "e27973f", "f283558", "e75d3df"] {
+    for release in [
+        "e0417b9", "597c760", "e27973f", "f283558", "e75d3df", "3dc3db6",
+    ] {
         operate(tollgate_binary().as_ref(), &previous(release), |operator| {
             credits_only_with_allow_excess(operator);
             let labelled = operator.json("grant list --label robot --expiring 91d");
@@ -105,7 +107,7 @@ fn todays_command_operates_the_gateways_of_earlier_releases() {
 #[test]
 #[ignore = "run by .ci/long upgrade"]
 fn the_commands_of_earlier_releases_operate_todays_gateway() {
-    for release in ["597c760", "e27973f", "f283558", "e75d3df"] {
+    for release in ["597c760", "e27973f", "f283558", "e75d3df", "3dc3db6"] {
         operate(
             &previous(release),
             tollgate_binary().as_ref(),

@@ -271,6 +271,11 @@ fn the_results_of_later_releases_are_reported_with_their_figures() {
             "| ok | 20 | 100 % | 89.3 µs | 1.62 ms | 7.14 ms |",
             "Requests a second: 1,435",
         ),
+        (
+            include_str!("../data/result-3dc3db6.json"),
+            "| ok | 20 | 100 % | 804 µs | 1.11 ms | 48.2 ms |",
+            "Requests a second: 276",
+        ),
     ] {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("a.json");

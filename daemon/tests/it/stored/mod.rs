@@ -6,4 +6,5 @@ mod gateway;
 mod ledger;
 mod pins_and_marks;
 mod protect;
+mod release_3dc3db6;
 mod releases;

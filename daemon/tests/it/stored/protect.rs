@@ -1,4 +1,4 @@
-//! The files of `tollgate protect`, in each version and as e75d3df wrote them.
+//! The files of `tollgate protect`, in each version and as e75d3df and 3dc3db6 wrote them.
 
 use serde_json::json;
 use std::fs;
@@ -151,6 +151,75 @@ fn the_list_of_servers_and_an_exception_with_a_target_apply() {
     for tool in ["echo", "delete_customer"] {
         assert_eq!(code(&of_user.call(tool, &json!({}))), None, "{tool}");
     }
+}
+
+/// A machine with the files of 3dc3db6, which name the project by its path.
+fn laptop_of_3dc3db6() -> (Laptop, String) {
+    let (laptop, original) = laptop_with("protect-3dc3db6");
+    let of_user = Home::of("protect-3dc3db6").text(".cursor/mcp.json");
+    let of_user = of_user.replace("/home/bin/", "");
+    laptop.write("home/.cursor/mcp.json", &of_user);
+    for file in [
+        "home/.local/state/tollgate/wrap/protected.json",
+        "home/.config/tollgate/policies/demo@shop.yaml",
+        "home/.config/tollgate/policies/demo@user.yaml",
+    ] {
+        let text = laptop.read(file);
+        laptop.write(file, &text.replace("/home/ana", &laptop.path("home")));
+    }
+    (laptop, original)
+}
+
+#[test]
+fn the_policies_by_name_and_the_users_exception_apply() {
+    let (laptop, original) = laptop_of_3dc3db6();
+    let mut of_project = laptop.start("home/shop").initialized();
+    let entry = &laptop.json("home/.cursor/mcp.json")["mcpServers"]["demo"];
+    let mut of_user = laptop.start_entry("home/shop", entry).initialized();
+    assert_eq!(code(&of_project.call("echo", &json!({}))), Some("hidden"));
+    for (wrap, expected) in [(&mut of_project, Some("approval")), (&mut of_user, None)] {
+        assert_eq!(code(&wrap.call("delete_account", &json!({}))), expected);
+    }
+    laptop.protect("--undo --yes").unwrap();
+    assert_eq!(laptop.read(SHOP), original);
+}
+
+/// An exception is bound to the canonical path of its clone, which on macOS cannot be in `/tmp`.
+#[cfg(target_os = "linux")]
+#[test]
+fn each_kind_of_exception_of_a_project_applies() {
+    use support::setups::stored::place_policy;
+    let desk = "/tmp/tollgate-desk-3dc3db6";
+    let entries = Home::of("protect-3dc3db6").text("desk/.mcp.json");
+    fs::create_dir_all(format!("{desk}/.git")).unwrap();
+    place_policy(&format!("{desk}/.git/HEAD"), b"");
+    place_policy(&format!("{desk}/.mcp.json"), entries.as_bytes());
+    let (laptop, _) = laptop_of_3dc3db6();
+    let mut wrap = laptop.start(desk).initialized();
+    let charge = |amount: u32| json!({ "amount": amount, "currency": "eur" });
+    for (tool, arguments, expected) in [
+        ("delete_customer", json!({}), None),
+        ("delete_account", json!({}), Some("approval")),
+        ("create_charge", charge(5), None),
+        ("create_charge", charge(6), Some("approval")),
+    ] {
+        let reply = wrap.call(tool, &arguments);
+        assert_eq!(code(&reply), expected, "{tool} with {arguments}");
+    }
+    let status = laptop.run_in(desk, "status").unwrap();
+    let unmasked = status.lines().find(|line| line.contains("app_token"));
+    assert_has(unmasked.unwrap(), &["in force"]);
+}
+
+#[test]
+fn the_calls_the_approvals_and_the_settled_doubt_of_a_named_server_are_listed() {
+    let home = Home::of("protect-3dc3db6");
+    assert_has(
+        home.run("audit --wrap --tool delete_customer"),
+        &["Claude Code (shop)", "demo", r#"{"customer_id":"c1"}"#],
+    );
+    assert_has(home.run("approvals list"), &["demo/delete_customer"]);
+    assert_has(home.run("server settled"), &["img2img"]);
 }
 
 #[test]

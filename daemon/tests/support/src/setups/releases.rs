@@ -106,12 +106,41 @@ pub const E75D3DF: Release = Release {
     },
 };
 
+pub const RELEASE_3DC3DB6: Release = Release {
+    commit: "3dc3db6",
+    gateway: GatewayFixture {
+        log_bytes: 2_097_761,
+        has_sealed_url: true,
+        masked_email: "[masked email 4e18]",
+        used_approval: "apr_cgwhb9",
+        approved_call: "sent at 12:00:08",
+        open_approval: "apr_g7n1ft",
+        killed_call_time: "2025-03-03T12:00:12.023Z",
+    },
+    trail: TrailFixture {
+        deleted_until: "17:44:55.936Z",
+        rotated_file: "audit.jsonl.20250303T120204.090Z",
+        rotated_until: "17:45:58.997Z",
+    },
+    wrap: WrapFixture {
+        journal: "rules/journal-1c30cb586d1385132474fcd2bbb85e07",
+        killed_call_time: "2025-03-03T12:00:00.909Z",
+        masked_email: "[masked email bd6a]",
+        approved_call: "sent at 12:00:01",
+        open_approval_end: "2200-01-09T12:30:01",
+    },
+    import: ImportFixture {
+        masked_secret: "[masked secret 466e]",
+        backup: "home/tollgate/import/40428d04445e1dbd.d75e975591e5e3836b4aa9fb2b125be0.640.backup-1",
+    },
+};
+
 impl Release {
     /// Runs a check on every release, side by side. A failure names the release as its thread.
     pub fn each(check: impl Fn(&Self) + Sync) {
         let check = &check;
         std::thread::scope(|scope| {
-            for release in [F283558, E75D3DF] {
+            for release in [F283558, E75D3DF, RELEASE_3DC3DB6] {
                 let name = format!("release {}", release.commit);
                 let thread = std::thread::Builder::new().name(name);
                 thread.spawn_scoped(scope, move || check(&release)).unwrap();
