@@ -10,7 +10,7 @@ use jsonc_parser::{ast, common::Ranged as _, parse_to_ast};
 use serde::Serialize as _;
 use serde_json::{Value, json};
 use std::{collections::HashMap, ops::Range};
-use toml_edit::{DocumentMut, Item, ser::ValueSerializer};
+use toml_edit::{Decor, DocumentMut, Item, TableLike, ser::ValueSerializer};
 
 /// Most keys that lead to an entry.
 const KEYS_MAX: usize = 4;
@@ -22,7 +22,7 @@ pub(crate) type Replacements<'a> = Vec<(&'a Entry, Value)>;
 pub(crate) fn replace(file: &Document, new: &Replacements<'_>) -> anyhow::Result<String> {
     match file.origin.app.client().format {
         Format::Json => replace_in_json(file, new),
-        Format::Toml => replace_in_toml(file, new),
+        Format::Toml => replace_in_toml(file, new, None),
         Format::Yaml => replace_in_yaml(file, new),
     }
 }
@@ -90,18 +90,26 @@ fn replace_in_yaml(file: &Document, new: &Replacements<'_>) -> anyhow::Result<St
     Ok(changed)
 }
 
-fn replace_in_toml(file: &Document, new: &Replacements<'_>) -> anyhow::Result<String> {
+/// With a `backup`, the new entries are those that it has, and their keys get its layout.
+fn replace_in_toml(
+    file: &Document,
+    new: &Replacements<'_>,
+    backup: Option<&Document>,
+) -> anyhow::Result<String> {
     let mut toml: DocumentMut = file.text.parse()?;
+    let backup: DocumentMut = backup.map_or("", |backup| &backup.text).parse()?;
     for (entry, value) in new {
         let mut keys = entry.keys.iter();
         let item = keys.try_fold(toml.as_item_mut(), |item, key| item.get_mut(key));
         let table = item.and_then(Item::as_table_like_mut);
         let (table, old) = (table.context("a server is no table")?, &entry.value);
+        let mut keys = entry.keys.iter();
+        let first = keys.try_fold(backup.as_item(), |item, key| item.get(key));
         for (key, _) in members(old).filter(|(key, _)| value.get(key).is_none()) {
             table.remove(key);
         }
         for (key, value) in members(value).filter(|(key, value)| old[key] != **value) {
-            table.insert(key, Item::Value(value.serialize(ValueSerializer::new())?));
+            set_in_toml(table, key, value, first.and_then(Item::as_table_like))?;
         }
     }
     // The library writes neither a byte order mark nor carriage returns.
@@ -113,6 +121,41 @@ fn replace_in_toml(file: &Document, new: &Replacements<'_>) -> anyhow::Result<St
         text.insert(0, '\u{feff}');
     }
     Ok(text)
+}
+
+/// Sets a key, which keeps the comments above and behind it, or else gets those of `first`.
+fn set_in_toml(
+    table: &mut dyn TableLike,
+    key: &str,
+    value: &Value,
+    first: Option<&dyn TableLike>,
+) -> anyhow::Result<()> {
+    let mut new = match first.and_then(|first| first.get(key)?.as_value()) {
+        Some(written) => written.clone(),
+        None => value.serialize(ValueSerializer::new())?,
+    };
+    let own = table.get(key).and_then(Item::as_value);
+    if let Some(behind) = own
+        .map(toml_edit::Value::decor)
+        .filter(|decor| has_comment(decor))
+    {
+        behind.clone_into(new.decor_mut());
+    }
+    let comment_above = |table: &dyn TableLike| {
+        let decor = table.get_key_value(key)?.0.leaf_decor();
+        has_comment(decor).then(|| decor.clone())
+    };
+    let above = comment_above(&*table).or_else(|| first.and_then(comment_above));
+    table.insert(key, Item::Value(new));
+    if let Some(((mut key, _), above)) = table.get_key_value_mut(key).zip(above) {
+        *key.leaf_decor_mut() = above;
+    }
+    Ok(())
+}
+
+fn has_comment(decor: &Decor) -> bool {
+    let mut sides = decor.prefix().into_iter().chain(decor.suffix());
+    sides.any(|side| side.as_str().is_some_and(|text| text.contains('#')))
 }
 
 /// The client's file with its imported entries as the backup has them. Whatever else was changed since stays.
@@ -135,10 +178,20 @@ pub(crate) fn restore_some(
         // An entry is not one piece of text here. Its layout comes back only if nothing else was changed.
         let forth = pairs.iter().map(|(now, was)| (*was, now.value.clone()));
         let back = pairs.iter().map(|(now, was)| (*now, was.value.clone()));
-        return match replace(backup, &forth.collect())? == file.text {
-            true => Ok(backup.text.clone()),
-            false => replace(file, &back.collect()),
-        };
+        let unedited = replace(backup, &forth.collect())?;
+        let back: Replacements<'_> = back.collect();
+        if unedited == file.text {
+            return Ok(backup.text.clone());
+        }
+        if file.origin.app.client().format == Format::Yaml {
+            return replace(file, &back);
+        }
+        // Earlier releases dropped the comments of changed keys, so both texts get them back.
+        let restored = replace_in_toml(file, &back, Some(backup))?;
+        if restored == replace_in_toml(&file.with_text(&unedited)?, &back, Some(backup))? {
+            return Ok(backup.text.clone());
+        }
+        return Ok(restored);
     }
     let (here, there) = (Places::of(&file.text)?, Places::of(&backup.text)?);
     let mut edits = Vec::new();

@@ -285,3 +285,30 @@ fn a_whole_command_line_is_split_behind_the_home_or_a_placeholder() {
         );
     }
 }
+
+#[test]
+fn an_undo_keeps_the_comments_of_a_file_to_which_codex_has_added_settings() {
+    let file = "home/.codex/config.toml";
+    let original = "[mcp_servers.a]\n# Ours.\ncommand = \"cat\" # The program.\nargs = [\"-u\"] # Unbuffered.\n";
+    let elsewhere = "\n[projects.shop]\ntrust_level = \"trusted\"\n";
+    let in_entry = "\n[mcp_servers.a.tools.echo]\napproval_mode = \"approve\"\n";
+    // Earlier releases dropped these comments when they protected the entry.
+    for (added, has_lost_comments) in [
+        (elsewhere, false),
+        (in_entry, false),
+        (elsewhere, true),
+        ("", true),
+    ] {
+        let laptop = Laptop::with(file, original);
+        laptop.protect("--yes").unwrap();
+        let mut text = laptop.read(file);
+        if has_lost_comments {
+            for comment in ["# Ours.\n", " # The program.", " # Unbuffered."] {
+                text = text.replace(comment, "");
+            }
+        }
+        laptop.write(file, &(text + added));
+        laptop.protect("--undo --yes").unwrap();
+        assert_eq!(laptop.read(file), format!("{original}{added}"));
+    }
+}
