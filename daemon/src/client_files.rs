@@ -20,6 +20,7 @@ pub(crate) mod placeholders;
 mod places;
 pub(crate) mod server;
 pub(crate) mod startup;
+mod withheld;
 
 use crate::file;
 use anyhow::{Context as _, bail};

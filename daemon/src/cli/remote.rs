@@ -1,8 +1,11 @@
 //! A server at a URL of the command line.
 
 use crate::{
-    client_files::{clients::App, connection::AUTHORITY_VARIABLES},
-    config::{self, FileProblem, has_password_in_clear},
+    client_files::{
+        clients::App,
+        connection::{self, AUTHORITY_VARIABLES, URL_VARIABLE},
+    },
+    config::{self, FileProblem, Sources, environment, has_password_in_clear},
     credentials::user,
     tls,
     view::{HttpTarget, OAuth, Server},
@@ -43,8 +46,8 @@ pub(super) struct RemoteArgs {
 }
 
 impl RemoteArgs {
-    /// As [`Self::server`], with the proxy and the authorities that the client which has started
-    /// this process names in its variables. Flags come before those.
+    /// As [`Self::server`], with the proxy, the authorities and the certificate that the client which
+    /// has started this process names in its variables. Flags come before those.
     pub(super) fn server_of_client(
         &self,
         client: Option<App>,
@@ -53,7 +56,24 @@ impl RemoteArgs {
     ) -> anyhow::Result<Arc<Server>> {
         let mut args = self.clone();
         args.proxy.get_or_insert_with(|| "env".to_owned());
-        let server = args.server(url, headers)?;
+        if let Some(app) = client.filter(|_| self.cert_file.is_none()) {
+            match connection::certificate(app, url) {
+                Ok(files) => (args.cert_file, args.key_file) = files.unzip(),
+                Err(error) => remark!("tollgate: warning: {error:#}"),
+            }
+        }
+        let variable = |name: &str| match &*name.to_ascii_lowercase() {
+            "https_proxy" => connection::proxy(client, true).map(|(_, url)| url),
+            "http_proxy" => connection::proxy(client, false).map(|(_, url)| url),
+            "no_proxy" => connection::setting(name),
+            _ => environment(name),
+        };
+        // A placeholder that the client has left is text, and must fetch no variable or file.
+        let server = if environment(URL_VARIABLE).as_deref() == Some(url) {
+            args.server_with(&url.replace("${", "$${"), headers, &variable)?
+        } else {
+            args.server_with(url, headers, &variable)?
+        };
         let mut target = HttpTarget::clone(server.http().context("the server has no URL")?);
         if self.ca_file.is_none() {
             let files = AUTHORITY_VARIABLES.into_iter().filter_map(authority_file);
@@ -65,7 +85,16 @@ impl RemoteArgs {
 
     /// The server, checked and with its placeholders filled in as in a configuration.
     pub(super) fn server(&self, url: &str, headers: &[String]) -> anyhow::Result<Arc<Server>> {
-        let loaded = self.load(url, headers)?;
+        self.server_with(url, headers, &environment)
+    }
+
+    fn server_with(
+        &self,
+        url: &str,
+        headers: &[String],
+        env: &dyn Fn(&str) -> Option<String>,
+    ) -> anyhow::Result<Arc<Server>> {
+        let loaded = self.load_with(url, headers, env)?;
         for remark in loaded
             .remarks
             .iter()
@@ -80,6 +109,15 @@ impl RemoteArgs {
 
     /// A configuration with only this server.
     pub(super) fn load(&self, url: &str, headers: &[String]) -> anyhow::Result<config::Loaded> {
+        self.load_with(url, headers, &environment)
+    }
+
+    fn load_with(
+        &self,
+        url: &str,
+        headers: &[String],
+        env: &dyn Fn(&str) -> Option<String>,
+    ) -> anyhow::Result<config::Loaded> {
         ensure!(
             !self.proxy.as_deref().is_some_and(has_password_in_clear),
             "other users can read a command line: write --proxy 'http://user:${{PASSWORD}}@host:port' in single quotes and \
@@ -107,7 +145,8 @@ impl RemoteArgs {
             server["headers"][name.trim()] = value.trim().into();
         }
         let text = json!({ "servers": { "server": server } }).to_string();
-        config::load_text(&text, Path::new("/"), 1).map_err(|problems| {
+        let sources = Sources { env, builtin: &[] };
+        config::load_with(&text, Path::new("/"), &sources, 1).map_err(|problems| {
             let errors = problems.into_iter().filter(FileProblem::is_error);
             let lines: Vec<_> = errors.map(|error| error.problem.message).collect();
             anyhow!(lines.join("\n"))
@@ -127,7 +166,7 @@ fn displaced_authorities(client: Option<App>) -> Option<PathBuf> {
 
 /// A file that cannot be used only causes a warning, as in Node.js: the server may not need it.
 fn authority_file(variable: &str) -> Option<PathBuf> {
-    let file = path::absolute(std::env::var_os(variable)?).ok()?;
+    let file = path::absolute(connection::setting(variable)?).ok()?;
     if let Err(error) = tls::certificates(&file) {
         remark!("tollgate: warning: {variable} is ignored: {error:#}");
         return None;

@@ -156,7 +156,7 @@ pub(crate) fn is_imported(entry: &Value) -> bool {
     let is_local = |url: &str| url.starts_with(LOCAL_ENDPOINTS);
     matches!(own_command(entry), Some("wrap" | "connect"))
         || url(entry).is_some_and(is_local)
-        || bearer(entry).is_some_and(|token| token.starts_with("tg_"))
+        || bearer(entry).is_some_and(is_gateways_token)
 }
 
 /// Whether an entry starts `tollgate connect` with a URL that nothing shows to be a gateway's.
@@ -169,7 +169,12 @@ pub(crate) fn connects_elsewhere(entry: &Value) -> bool {
         .filter_map(Value::as_str);
     own_command(entry) == Some("connect")
         && words.any(|word| word.contains("://") && !word.starts_with(LOCAL_ENDPOINTS))
-        && !token(entry).is_some_and(|token| token.starts_with("tg_"))
+        && !token(entry).is_some_and(is_gateways_token)
+}
+
+/// The keys of other vendors begin with `tg_` too, so the whole form counts.
+fn is_gateways_token(token: &str) -> bool {
+    proto::grant::is_token_shaped(token.trim().as_bytes())
 }
 
 pub(crate) fn is_wrapped(entry: &Value) -> bool {

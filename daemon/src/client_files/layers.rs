@@ -4,8 +4,9 @@
 //! that sends a token to the wrong server. In other clients one entry wins, and it may be the one without a policy.
 
 use super::{
-    app::{self, TRANSPORT_KEYS},
+    app,
     document::{Document, Entry, members},
+    obstacles,
     origin::{is_same, user_files},
     read,
 };
@@ -136,7 +137,7 @@ impl Namesake {
             (false, _) if app::endpoint(&self.value).is_some() && !has("command") => false,
             (false, wins) => members(&self.value).any(|(key, _)| {
                 let is_replaced = !wins && matches!(key.as_str(), "url" | "type");
-                TRANSPORT_KEYS.contains(&key.as_str()) && !is_replaced
+                !obstacles::fits_any_transport(key) && !is_replaced
             }),
         }
     }

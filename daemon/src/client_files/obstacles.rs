@@ -1,8 +1,11 @@
-//! What in an entry makes `import` and `protect` leave it alone.
+//! What in an entry makes `import` and `protect` leave it alone. An entry is rewritten only if each
+//! of its keys is known, since any other may belong to the transport that a rewrite replaces.
 
 use super::{
-    app::{self, URL_KEYS},
-    document::Entry,
+    app::{self, TRANSPORT_KEYS, URL_KEYS},
+    clients::App,
+    document::{Entry, members},
+    withheld,
 };
 use anyhow::{bail, ensure};
 use serde_json::Value;
@@ -18,6 +21,30 @@ pub(crate) enum Mediator {
 #[rustfmt::skip]
 pub(crate) const SIGN_IN_KEYS: &[&str] = &[
     "oauth", "oauthClient", "oauthClientId", "oauthScopes", "auth", "authProviderType", "oauth_resource", "scopes", "targetAudience",
+    "targetServiceAccount",
+];
+
+/// Keys that only describe a server or switch it off.
+#[rustfmt::skip]
+const DESCRIPTIVE_KEYS: &[&str] = &[
+    "disabled", "enabled", "description", "name", "displayName", "display_name", "title", "comment", "note", "notes",
+    "gallery", "version", "bundled", "metadata",
+];
+
+/// Keys that a client applies by itself, in the same way to a command and to a URL.
+#[rustfmt::skip]
+const CLIENTS_OWN_KEYS: &[&str] = &[
+    // Which tools the model gets, and how.
+    "tools", "includeTools", "excludeTools", "disabledTools", "enabled_tools", "disabled_tools", "available_tools",
+    "omit_tools_from", "alwaysLoad", "deferTools", "disableToolCache", "tool_input_schema_max_bytes",
+    "supports_parallel_tool_calls", "filterMapping", "disableSecretMasking", "events", "notifications",
+    // Which calls run without a question.
+    "trust", "autoApprove", "alwaysAllow", "default_tools_approval_mode",
+    // How long the client waits.
+    "timeout", "request_timeout_ms", "tool_timeout_sec", "startup_timeout_sec", "startup_timeout_ms",
+    "startup_readiness", "required", "slowConnectionThresholdMs",
+    // When it restarts the server, and what it notes about it.
+    "watchPaths", "dev", "settings", "isDefaultServer", "safeForTelemetry",
 ];
 
 /// Keys whose effect would be lost, so that a server would not work or would be less safe. A row
@@ -27,9 +54,9 @@ const UNSUPPORTED: [(&[&str], Option<Mediator>, &str); 6] = [
     (SIGN_IN_KEYS, Some(Mediator::Gateway), "add it to the configuration yourself, with `oauth: shared` or `oauth: person`"),
     (&["envFile"], Some(Mediator::Gateway), "put its variables under `env`"),
     (&["oidc"], None, "only the client can get its token, so put another under `headers`"),
-    (&["headersHelper"], None, "put the headers under `headers`"),
+    (&["headersHelper", "http_headers_helper", "http_headers_helper_env_vars"], None, "put the headers under `headers`"),
     (&["sandboxEnabled"], None, "Tollgate cannot work in the client's sandbox, so put a sandbox into the command instead"),
-    (&["remote"], None, "its command runs on another machine, so write `tollgate wrap` for that machine by hand"),
+    (&["remote", "environment_id", "experimental_environment"], None, "its command runs on another machine, so write `tollgate wrap` for that machine by hand"),
 ];
 
 pub(crate) fn is_set(value: &Value) -> bool {
@@ -40,12 +67,41 @@ pub(super) fn is_unsupported(key: &str) -> bool {
     UNSUPPORTED.iter().any(|(keys, ..)| keys.contains(&key))
 }
 
+/// JSON has no comments, so people write them as keys that begin with a sign.
+pub(super) fn is_descriptive(key: &str) -> bool {
+    DESCRIPTIVE_KEYS.contains(&key) || key.starts_with(['_', '$', '/', '#'])
+}
+
+/// Whether a key is known to mean the same beside a command and beside a URL.
+pub(super) fn fits_any_transport(key: &str) -> bool {
+    is_descriptive(key) || CLIENTS_OWN_KEYS.contains(&key)
+}
+
 pub(super) fn is_disabled(entry: &Value) -> bool {
     entry["disabled"] == true || entry["enabled"] == false
 }
 
 /// An error says why the entry must stay as it is.
-pub(crate) fn check(entry: &Entry, mediator: Mediator) -> anyhow::Result<()> {
+pub(crate) fn check(app: App, entry: &Entry, mediator: Mediator) -> anyhow::Result<()> {
+    check_known_obstacles(app, entry, mediator)?;
+    let is_known =
+        |key: &str| TRANSPORT_KEYS.contains(&key) || is_unsupported(key) || fits_any_transport(key);
+    for (key, value) in members(&entry.value) {
+        ensure!(
+            value.is_null() || is_known(key),
+            "Tollgate does not know whether its key `{}` would still work: remove that key if it is not needed",
+            key.escape_debug()
+        );
+    }
+    Ok(())
+}
+
+/// As [`check`], but unknown keys pass.
+pub(crate) fn check_known_obstacles(
+    app: App,
+    entry: &Entry,
+    mediator: Mediator,
+) -> anyhow::Result<()> {
     let value = &entry.value;
     ensure!(value.is_object(), "it is not a mapping: correct it");
     ensure!(
@@ -56,13 +112,7 @@ pub(crate) fn check(entry: &Entry, mediator: Mediator) -> anyhow::Result<()> {
         entry.keys[0] != "powers",
         "it belongs to a power, whose entries Kiro writes itself: move it among your own servers"
     );
-    for (keys, only_for, remedy) in UNSUPPORTED {
-        if only_for.is_none_or(|only| only == mediator)
-            && let Some(key) = keys.iter().find(|key| is_set(&value[**key]))
-        {
-            bail!("`{key}` is not supported: {remedy}");
-        }
-    }
+    check_effects(app, value, mediator)?;
     if let Some(name @ ("ws" | "websocket" | "sdk")) = app::declared_type(value) {
         bail!("Tollgate has no transport `{name}`: reach the server by HTTP or by a command");
     }
@@ -76,5 +126,23 @@ pub(crate) fn check(entry: &Entry, mediator: Mediator) -> anyhow::Result<()> {
         !has_command || !has_url,
         "it has a command and a URL: remove one of them"
     );
+    Ok(())
+}
+
+/// Fails if a rewrite of this entry is known to break it, or to give its server a credential.
+pub(crate) fn check_effects(app: App, entry: &Value, mediator: Mediator) -> anyhow::Result<()> {
+    for (keys, only_for, remedy) in UNSUPPORTED {
+        if only_for.is_none_or(|only| only == mediator)
+            && let Some(key) = keys.iter().find(|key| is_set(&entry[**key]))
+        {
+            bail!("`{key}` is not supported: {remedy}");
+        }
+    }
+    if let Some(name) = withheld::variable(app, entry) {
+        bail!(
+            "Claude Code keeps `{name}` from servers at a URL, and Tollgate would send it: if this server should get that \
+             credential, put it into a variable of another name"
+        );
+    }
     Ok(())
 }

@@ -23,10 +23,6 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// Keys that mean nothing to a gateway.
-#[rustfmt::skip]
-const DESCRIPTIVE: &[&str] = &["disabled", "enabled", "description", "name", "gallery", "version", "bundled"];
-
 /// A server of the gateway.
 #[derive(Debug, Default)]
 pub(crate) struct Server {
@@ -85,14 +81,14 @@ impl Translator<'_> {
 
     fn server(&mut self) -> anyhow::Result<()> {
         let entry = &self.entry.value;
-        obstacles::check(self.entry, Mediator::Gateway)?;
+        obstacles::check(self.file.origin.app, self.entry, Mediator::Gateway)?;
         let client = self.file.origin.app.client();
         for (key, _) in members(entry) {
             let key = key.as_str();
             let is_timeout = client.timeout_key.is_some_and(|(own, _)| own == key);
             if !obstacles::is_unsupported(key)
                 && !TRANSPORT_KEYS.contains(&key)
-                && !DESCRIPTIVE.contains(&key)
+                && !obstacles::is_descriptive(key)
                 && !is_timeout
             {
                 self.values.remark(format!(

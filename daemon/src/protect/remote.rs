@@ -5,7 +5,8 @@ use crate::{
     client_files::{
         app::{self, TRANSPORT_KEYS},
         clients::App,
-        connection::CONNECTION_VARIABLES,
+        command_line::CommandLine,
+        connection::{self, URL_VARIABLE},
         document::members,
         headers::{self, HeaderSource},
         obstacles::{SIGN_IN_KEYS, is_set},
@@ -23,7 +24,6 @@ const FILL_ALIKE: [App; 5] = [
     App::Opencode,
     App::Vscode,
 ];
-const URL_VARIABLE: &str = "TOLLGATE_UPSTREAM";
 
 /// Why an entry may not work through `wrap`, with the way out. `None`: it is sure to.
 pub(super) fn doubt(entry: &Value, name: &str, checks: WrapChecks) -> Option<String> {
@@ -122,7 +122,7 @@ pub(super) fn as_command(
     }
     // Codex passes on only the variables under `env_vars`.
     if app == App::Codex {
-        passed.extend(CONNECTION_VARIABLES);
+        passed.extend(connection::kept_from_commands(app));
     }
     if !passed.is_empty() {
         new["env_vars"] = json!(passed);
@@ -130,13 +130,68 @@ pub(super) fn as_command(
     Ok(new)
 }
 
+/// The variables for its connection that a protected URL would not get from its client.
+fn missing_variables(app: App, entry: &Value) -> Vec<&'static str> {
+    let words = CommandLine::words(entry).unwrap_or_default();
+    let url = option_value(&words, "--upstream");
+    if url.is_some_and(|url| url.starts_with("http://") && is_loopback(url)) {
+        return Vec::new();
+    }
+    let passed = entry["env_vars"].as_array().map_or(&[][..], Vec::as_slice);
+    let mut names = connection::kept_from_commands(app);
+    names.retain(|name| entry["env"].get(name).is_none() && passed.iter().all(|own| own != name));
+    names
+}
+
+/// The first of those variables whose value here its client would keep from a protected URL.
+pub(super) fn lost_variable(app: App, entry: &Value) -> Option<&'static str> {
+    missing_variables(app, entry).into_iter().find(|name| {
+        // Gemini CLI holds back only what looks like a secret.
+        connection::setting(name)
+            .is_some_and(|value| app != App::Gemini || name.contains("CERT") || value.contains('@'))
+    })
+}
+
+/// A protected URL that asks its client for the variables of its connection. It names them, and
+/// has none of their values.
+pub(super) fn with_connection(app: App, entry: &Value) -> Value {
+    let mut new = entry.clone();
+    if !new["env"].is_object() && !new["env"].is_null() {
+        return new;
+    }
+    for name in missing_variables(app, entry) {
+        match app {
+            App::Codex => {
+                let mut passed = new["env_vars"].as_array().cloned().unwrap_or_default();
+                passed.push(json!(name));
+                new["env_vars"] = passed.into();
+            }
+            App::Gemini => new["env"][name] = json!(format!("${{{name}:-}}")),
+            _ => new["env"][name] = json!(format!("${{env:{name}}}")),
+        }
+    }
+    new
+}
+
+/// A protected URL of Claude Code as it must have been, for a machine that has no copy of it.
+pub(super) fn presumed_first_form(app: App, now: &Value) -> Option<Value> {
+    let words = CommandLine::words(now).ok()?;
+    let first = json!({ "type": option_value(&words, "--transport").unwrap_or("http"), "url": "" });
+    let entry = with_present_values(&first, now, &words);
+    (app == App::ClaudeCode && entry["url"] != "").then_some(entry)
+}
+
+fn option_value<'w>(words: &'w [String], option: &str) -> Option<&'w str> {
+    let pair = words.windows(2).find(|pair| pair[0] == option)?;
+    Some(&pair[1])
+}
+
 /// The entry as it was before [`as_command`], with the URL and the headers' values that it has now.
 pub(super) fn with_present_values(first: &Value, now: &Value, words: &[String]) -> Value {
     let mut entry = first.clone();
     let variable = |name: &str| now["env"].get(name).cloned();
-    let named = words.windows(2).find(|pair| pair[0] == "--upstream");
-    let url = named
-        .map(|pair| json!(pair[1]))
+    let url = option_value(words, "--upstream")
+        .map(Value::from)
         .or_else(|| variable(URL_VARIABLE));
     let key = app::URL_KEYS.into_iter().find(|key| first[key].is_string());
     if let Some((key, url)) = key.zip(url) {

@@ -15,6 +15,7 @@ use crate::client_files::{
     changes::ensure_replaceable,
     clients::App,
     command_line::CommandLine,
+    connection,
     document::{Document, Entry},
     layers::Layers,
     obstacles::{self, Mediator},
@@ -53,7 +54,13 @@ pub(crate) fn coverage(checks: WrapChecks) -> anyhow::Result<Coverage> {
     let mut survey = Survey::new(&files, &registry, &[], checks)?;
     let mut rows = Vec::new();
     for file in &files.documents {
-        rows.extend(survey.decide(file).into_iter().map(|decision| decision.row));
+        for Decision { entry, mut row, .. } in survey.decide(file) {
+            if row.state == State::New && entry::identity_in(&entry.value).is_some() {
+                let command = protect_command(&row.file);
+                row.leave(format!("its entry is out of date: run {command}"));
+            }
+            rows.push(row);
+        }
     }
     rows.extend(survey.others(&files));
     rows.retain(|row| row.not_started.is_none());
@@ -129,6 +136,10 @@ impl<'a> Survey<'a> {
             let key = EntryKey::of(file, entry);
             let mut row = ServerRow::of_entry(file, entry, State::Protected);
             row.not_started = self.off.get(&key).map(OffReason::to_string);
+            if let Some((why, new)) = self.retraction(file, entry) {
+                row.leave(why);
+                return Decision { entry, row, new };
+            }
             let new = if entry::identity_in(&entry.value).is_some() {
                 self.review(file, entry, &key)
             } else {
@@ -148,17 +159,51 @@ impl<'a> Survey<'a> {
         file.entries.iter().map(decide).collect()
     }
 
-    /// Warns if a protected entry would be left alone today, and mends its path of Tollgate.
+    /// Why a protected URL is known to break or to leak, and the entry that takes the rewrite back.
+    fn retraction(&mut self, file: &Document, entry: &Entry) -> Option<(String, Option<Value>)> {
+        if !is_protected_url(&entry.value) {
+            return None;
+        }
+        let app = file.origin.app;
+        let first = undo::first_form(file, entry)
+            .or_else(|| remote::presumed_first_form(app, &entry.value));
+        let judged = first.as_ref().unwrap_or(&entry.value);
+        let why = obstacles::check_effects(app, judged, Mediator::Wrap).err()?;
+        let first = first.filter(|_| ensure_replaceable(&file.path).is_ok());
+        let remedy = if first.is_some() {
+            format!("{} puts its URL back", protect_command(&file.path))
+        } else {
+            "you must write its URL by hand".to_owned()
+        };
+        self.warnings.push(format!(
+            "warning: {} in {} should not have been rewritten, and {remedy}: {why:#}",
+            entry.title(),
+            shown(&file.path)
+        ));
+        Some((format!("{why:#}"), first))
+    }
+
+    /// Warns if a protected entry would be left alone today. Mends its path of Tollgate, and the
+    /// variables of its connection.
     fn review(
         &mut self,
         file: &Document,
         entry: &Entry,
         key: &EntryKey,
     ) -> anyhow::Result<Option<Value>> {
-        let checked = obstacles::check(entry, Mediator::Wrap).and_then(|()| {
+        let app = file.origin.app;
+        let is_url = is_protected_url(&entry.value);
+        // A command has kept its transport, so an unknown key is no reason to give up its rules.
+        let check = if is_url {
+            obstacles::check
+        } else {
+            obstacles::check_known_obstacles
+        };
+        let checked = check(app, entry, Mediator::Wrap).and_then(|()| {
             let first = undo::first_form(file, entry)
                 .filter(|_| self.off.get(key) != Some(&OffReason::Denied));
             first.map_or(Ok(()), |first| {
+                check_certificate(app, &first)?;
                 self.startup.compare(key, &first, &entry.value)
             })
         });
@@ -169,12 +214,28 @@ impl<'a> Survey<'a> {
                 shown(&file.path)
             ));
         }
-        let program = app::command(&entry.value).0.as_str().map(Path::new);
-        if program.is_none_or(|path| path.is_relative() || path.exists()) {
-            return Ok(None);
+        let mut new = None;
+        if let Some(name) = remote::lost_variable(app, &entry.value).filter(|_| is_url) {
+            self.warnings.push(format!(
+                "warning: {} in {} does not get `{name}` from its client, which {} mends",
+                entry.title(),
+                shown(&file.path),
+                protect_command(&file.path)
+            ));
+            new = Some(remote::with_connection(app, &entry.value));
         }
-        ensure_replaceable(&file.path)?;
-        entry::with_program(&entry.value, self.program.for_entry(file, entry)).map(Some)
+        let program = app::command(&entry.value).0.as_str().map(Path::new);
+        if program.is_some_and(|path| path.is_absolute() && !path.exists()) {
+            let present = new.as_ref().unwrap_or(&entry.value);
+            new = Some(entry::with_program(
+                present,
+                self.program.for_entry(file, entry),
+            )?);
+        }
+        if new.is_some() {
+            ensure_replaceable(&file.path)?;
+        }
+        Ok(new)
     }
 
     /// An error says why the entry stays, and what to do.
@@ -203,17 +264,21 @@ impl<'a> Survey<'a> {
         if let Some(why) = layers.conflict(entry, !value["command"].is_null()) {
             bail!(why);
         }
-        obstacles::check(entry, Mediator::Wrap)?;
+        obstacles::check(file.origin.app, entry, Mediator::Wrap)?;
+        check_certificate(file.origin.app, value)?;
         if let Some(reason @ OffReason::NotAllowed) = self.off.get(key) {
             bail!("{reason}: have it added there first");
         }
         let program = self.program.for_entry(file, entry);
-        let new = entry::protected(
+        let mut new = entry::protected(
             file.origin.app,
             value,
             &entry::identity(file, entry),
             program,
         )?;
+        if is_protected_url(&new) {
+            new = remote::with_connection(file.origin.app, &new);
+        }
         if let Some(why) = remote::doubt(value, &entry.name, self.checks).filter(|_| !is_included) {
             // A sign-in would not help against the client's own reasons.
             self.startup.compare(key, value, &new)?;
@@ -262,6 +327,15 @@ impl<'a> Survey<'a> {
     }
 }
 
+fn is_protected_url(entry: &Value) -> bool {
+    entry::identity_in(entry).is_some() && entry::unwrapped(entry).is_none()
+}
+
+/// Fails if the client shows this entry's server a certificate that `wrap` could not show.
+fn check_certificate(app: App, entry: &Value) -> anyhow::Result<()> {
+    app::url(entry).map_or(Ok(()), |url| connection::certificate(app, url).map(drop))
+}
+
 fn why_outside(server: &DeclaredServer) -> String {
     let file = shown(&server.key.file);
     match &server.provider {
@@ -276,10 +350,17 @@ fn why_outside(server: &DeclaredServer) -> String {
 }
 
 fn remedy_by_name(file: &Path) -> String {
+    format!(
+        "it does not start through Tollgate yet: run {}",
+        protect_command(file)
+    )
+}
+
+fn protect_command(file: &Path) -> String {
     // Only the shells of Unix expand `~`, and only outside quotes.
     let word = match shown(file).strip_prefix("~/") {
         Some(below) => format!("~/{}", quoted(below.as_ref())),
         None => quoted(file),
     };
-    format!("it does not start through Tollgate yet: run `tollgate protect {word}`")
+    format!("`tollgate protect {word}`")
 }

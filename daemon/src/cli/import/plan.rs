@@ -15,6 +15,7 @@ use super::{
 };
 use crate::{
     client_files::{
+        connection,
         obstacles::{self, Mediator},
         startup::{EntryKey, Startup},
     },
@@ -260,8 +261,9 @@ impl<'a> Plan<'a> {
     ) -> anyhow::Result<()> {
         let folder = absolute(&args.out)?.join("policies");
         for &entry in new {
-            let line = wrap::command(entry)
-                .and_then(|line| obstacles::check(entry, Mediator::Wrap).map(|()| line));
+            let line = wrap::command(entry).and_then(|line| {
+                obstacles::check(file.origin.app, entry, Mediator::Wrap).map(|()| line)
+            });
             let line = match line {
                 Ok(line) => line,
                 Err(why) => {
@@ -315,7 +317,8 @@ impl<'a> Plan<'a> {
         let (mut has_commands, mut without_project) = (false, Vec::new());
         for &entry in new {
             let policy = policies.get(&*entry.keys).copied();
-            let added = server::translate(file, entry).and_then(|server| {
+            let added = server::translate(file, entry).and_then(|mut server| {
+                connection::carry_over(file.origin.app, &mut server.keys)?;
                 let added = setup.add(&entry.name, &label(entry), &server, policy)?;
                 Ok((server, added))
             });

@@ -3,19 +3,26 @@
 use super::{
     launch::{EntryKey, Launch, OffReason, Provider},
     lists::{ServerLists, Variables},
-    reader::{Reader, has, items},
+    reader::{MANIFESTS, Reader, has, items, name_above},
     settings::{CLAUDE_LOCAL_SETTINGS, CLAUDE_MARKETPLACE, CLAUDE_PLUGINS, CLAUDE_SETTINGS},
 };
 use crate::client_files::{
     clients::App,
     document::members,
     origin::{self, joined},
+    placeholders::with_home,
     places,
 };
 use serde_json::Value;
-use std::{path::Path, rc::Rc};
+use std::{
+    env,
+    path::{Path, PathBuf},
+    rc::Rc,
+};
 
 const APP: App = App::ClaudeCode;
+const PLUGIN_DIRS_VARIABLE: &str = "CLAUDE_CODE_PLUGIN_DIRS";
+const SKILLS: &str = ".claude/skills/*";
 pub(super) const SYSTEM: &[&str] = &[
     "/etc/claude-code",
     "/Library/Application Support/ClaudeCode",
@@ -44,6 +51,7 @@ pub(super) fn read(launch: &mut Launch, reader: &mut Reader) {
         &settings,
         &variables,
     );
+    let named_plugins = variables.fill(&format!("${{{PLUGIN_DIRS_VARIABLE}:-}}"));
     launch.variables = Some(variables);
 
     let exclusive = places::of_system(SYSTEM, "managed-mcp.json");
@@ -91,7 +99,21 @@ pub(super) fn read(launch: &mut Launch, reader: &mut Reader) {
     });
     launch.keep_first_of_each_name();
 
+    add_loose_plugins(
+        launch,
+        reader,
+        &settings,
+        named_roots(&named_plugins),
+        "inline",
+    );
     add_plugins(launch, reader, &settings);
+    add_loose_plugins(
+        launch,
+        reader,
+        &settings,
+        skill_roots(&folder),
+        "skills-dir",
+    );
     launch.skips_twins = launch
         .servers
         .iter()
@@ -104,6 +126,57 @@ pub(super) fn read(launch: &mut Launch, reader: &mut Reader) {
     });
 }
 
+fn manifest_of(root: &Path) -> PathBuf {
+    joined(root, MANIFESTS[0])
+}
+
+/// Each folder in this list is a plugin, or has plugins in it.
+fn named_roots(list: &str) -> Vec<PathBuf> {
+    let folders = env::split_paths(list).filter_map(|path| with_home(path.to_str()?).ok());
+    let mut roots = Vec::new();
+    for folder in folders.filter(|folder| folder.is_absolute()) {
+        if !manifest_of(&folder).is_file() {
+            let inside = places::below(&folder, "*").into_iter();
+            roots.extend(inside.filter(|root| manifest_of(root).is_file()));
+        }
+        roots.push(folder);
+    }
+    roots
+}
+
+/// A skill of the user or of the working directory is a plugin if it has a manifest.
+fn skill_roots(folder: &Path) -> Vec<PathBuf> {
+    let mut roots = places::in_home(SKILLS);
+    roots.extend(places::below(folder, SKILLS));
+    roots.retain(|root| !name_above(root, 0).starts_with('.') && manifest_of(root).is_file());
+    roots
+}
+
+/// Adds plugins that no marketplace has installed. Their ids have `source` in the place of one.
+fn add_loose_plugins(
+    launch: &mut Launch,
+    reader: &mut Reader,
+    settings: &[Rc<Value>],
+    roots: Vec<PathBuf>,
+    source: &str,
+) {
+    for root in roots {
+        let manifest = reader.first(APP, vec![manifest_of(&root)]);
+        let name = manifest["name"]
+            .as_str()
+            .map_or_else(|| name_above(&root, 0), str::to_owned);
+        if switch_of(settings, &format!("{name}@{source}")) != Some(&Value::Bool(false)) {
+            reader.plugin(launch, &name, &root);
+        }
+    }
+}
+
+fn switch_of<'s>(settings: &'s [Rc<Value>], plugin: &str) -> Option<&'s Value> {
+    settings
+        .iter()
+        .find_map(|file| file["enabledPlugins"].get(plugin))
+}
+
 fn add_plugins(launch: &mut Launch, reader: &mut Reader, settings: &[Rc<Value>]) {
     let installed = reader.first(
         APP,
@@ -114,9 +187,7 @@ fn add_plugins(launch: &mut Launch, reader: &mut Reader, settings: &[Rc<Value>])
         places::in_home(&format!("{CLAUDE_PLUGINS}/known_marketplaces.json")),
     );
     for (id, copies) in members(&installed["plugins"]) {
-        let switch = settings
-            .iter()
-            .find_map(|file| file["enabledPlugins"].get(id));
+        let switch = switch_of(settings, id);
         let of_project = items(copies).find(|copy| {
             copy["projectPath"]
                 .as_str()

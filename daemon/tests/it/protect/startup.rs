@@ -163,3 +163,38 @@ fn an_entry_in_its_clients_sandbox_stays() {
         assert_eq!(laptop.json(file), content);
     }
 }
+
+#[test]
+fn plugins_among_skills_and_in_named_folders_are_named_and_their_twins_stay_off() {
+    let laptop = Laptop::of(USER, &json!({ "own": command("of-user") }));
+    let plugins = [
+        ("home/.claude/skills/a", "of-user", true),
+        ("home/shop/.claude/skills/b", "of-project", true),
+        ("home/single", "named", true),
+        ("home/many/c", "inside", true),
+        ("home/.claude/skills/d", "off", false),
+        ("home/.claude/skills/.e", "hidden", false),
+    ];
+    for (root, name, _) in plugins {
+        let manifest = json!({ "name": name }).to_string();
+        laptop.write(&format!("{root}/.claude-plugin/plugin.json"), &manifest);
+        laptop.write(&format!("{root}/.mcp.json"), &servers(name));
+    }
+    laptop.write("home/.claude/skills/f/.mcp.json", &servers("only-a-skill"));
+    let folders = format!("~/single:{}", laptop.path("home/many"));
+    let settings = json!({
+        "env": { "CLAUDE_CODE_PLUGIN_DIRS": folders },
+        "enabledPlugins": { "off@skills-dir": false },
+    });
+    laptop.write(SETTINGS, &settings.to_string());
+    let rows = laptop.rows("home/shop", "--yes");
+    let row = |name: &str| rows.iter().find(|row| row["name"] == name);
+    for (_, name, is_loaded) in plugins {
+        assert_eq!(row(name).is_some(), is_loaded, "{name}");
+    }
+    assert!(row("only-a-skill").is_none());
+    assert_says(
+        &row("own").unwrap()["why"].to_string(),
+        "skips plugin:of-user:of-user",
+    );
+}

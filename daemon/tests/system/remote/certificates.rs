@@ -196,3 +196,60 @@ fn under_codex_the_systems_authorities_stay_beside_ssl_cert_file() {
         assert!(reply.to_string().contains(part), "{entry}: {reply}");
     }
 }
+
+/// All that `tollgate` prints in the project, with these variables.
+fn run_with(laptop: &Laptop, variables: &[(&str, &PathBuf)], line: &str) -> String {
+    let mut command = laptop.program_in("home/shop", "tollgate");
+    command.envs(variables.iter().copied());
+    support::told(&command.args(line.split(' ')).output().unwrap())
+}
+
+#[test]
+fn a_server_gets_the_certificate_of_claude_code_or_its_entry_stays() {
+    let own = Pair::self_signed("own", &[LOCALHOST]);
+    let client = Pair::self_signed("client", &[NO_AUTHORITY]);
+    let entry = json!({ "type": "http", "url": own.serve(Some(&client))["url"] });
+    let variables = |key| {
+        [
+            ("SSL_CERT_FILE", &own.cert),
+            ("CLAUDE_CODE_CLIENT_CERT", &client.cert),
+            ("CLAUDE_CODE_CLIENT_KEY", key),
+        ]
+    };
+    let rewritten_by = |line: &str| {
+        let laptop = Laptop::of(SHOP, &json!({ "demo": entry }));
+        let said = run_with(&laptop, &variables(&own.key), line);
+        assert!(said.contains("cannot use the certificate"), "{said}");
+        assert_eq!(laptop.json(SHOP)["mcpServers"]["demo"], entry);
+        run_with(&laptop, &variables(&client.key), line);
+        laptop
+    };
+
+    let laptop = rewritten_by("protect --yes");
+    let mut protected = laptop.json(SHOP)["mcpServers"]["demo"].take();
+    for (name, file) in variables(&client.key) {
+        protected["env"][name] = json!(file);
+    }
+    laptop.start_entry("home/shop", &protected).initialized();
+
+    let laptop = rewritten_by("import .mcp.json --write");
+    let server = &laptop.json("home/shop/tollgate.yaml")["servers"]["demo"];
+    assert_eq!(server["cert_file"], json!(client.cert));
+    assert_eq!(server["key_file"], json!(client.key));
+}
+
+#[test]
+fn import_leaves_a_url_whose_client_trusts_an_authority_that_the_gateway_would_not() {
+    let [own, other] = ["own", "other"].map(|name| Pair::self_signed(name, &[LOCALHOST]));
+    let entry = json!({ "type": "http", "url": "https://localhost:1/mcp" });
+    for (of_system, stays) in [(&own.cert, false), (&other.cert, true)] {
+        let laptop = Laptop::of(SHOP, &json!({ "demo": entry }));
+        let variables = [
+            ("NODE_EXTRA_CA_CERTS", &own.cert),
+            ("SSL_CERT_FILE", of_system),
+        ];
+        let said = run_with(&laptop, &variables, "import .mcp.json --write");
+        assert_eq!(said.contains("`NODE_EXTRA_CA_CERTS`"), stays, "{said}");
+        assert_eq!(laptop.json(SHOP)["mcpServers"]["demo"] == entry, stays);
+    }
+}

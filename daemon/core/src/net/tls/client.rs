@@ -22,6 +22,12 @@ pub fn config(files: &ClientTls) -> anyhow::Result<Arc<ClientConfig>> {
     config_trusting(files, &[])
 }
 
+/// Whether each of these certificates is among the system's authorities.
+pub fn system_trusts(authorities: &[CertificateDer<'static>]) -> bool {
+    let trusted = rustls_native_certs::load_native_certs().certs;
+    authorities.iter().all(|own| trusted.contains(own))
+}
+
 /// As [`config`], and also trusts the certificates in these files.
 pub(crate) fn config_trusting(
     files: &ClientTls,
