@@ -1,6 +1,7 @@
-//! A stream to a server is open only while a client, a call, a posture, a pin or a reused list
-//! listens, and no list is trusted across a time without one.
+//! A stream to a server opens when a client, a call, a posture, a pin or a reused list needs it,
+//! and ends with its session. No list is trusted across a time without one.
 
+use proto::mcp::Era;
 use serde_json::{Value, json};
 use std::{
     collections::BTreeMap,
@@ -30,6 +31,8 @@ struct Announcer(Arc<Mutex<State>>);
 #[derive(Default)]
 struct State {
     is_modern: bool,
+    /// It speaks both eras, and announces its changes only in this one.
+    announces_only_in: Option<Era>,
     is_harmful: bool,
     sessions_max: Option<usize>,
     keeps_only_newest: bool,
@@ -37,6 +40,8 @@ struct State {
     refusals: Vec<&'static str>,
     /// By the number of the session, or of the subscription.
     streams: BTreeMap<usize, TcpStream>,
+    /// How many streams it has accepted.
+    accepted: usize,
     begun: usize,
     ended: usize,
     lists: usize,
@@ -71,8 +76,9 @@ impl Announcer {
         let mut status = "200 OK".to_owned();
         let offered = json!({ "tools": { "listChanged": true } });
         let verb = head.split(' ').next().unwrap();
+        let speaks_modern = state.is_modern || state.announces_only_in.is_some();
         let result = match message["method"].as_str().unwrap_or(verb) {
-            "server/discover" if state.is_modern => {
+            "server/discover" if speaks_modern => {
                 json!({ "supportedVersions": ["2026-07-28"], "capabilities": offered })
             }
             "initialize"
@@ -90,7 +96,7 @@ impl Announcer {
                 status += &format!("\r\nmcp-session-id: {}", state.begun);
                 json!({ "protocolVersion": LEGACY, "capabilities": offered })
             }
-            method if method == "initialize" || session == 0 && !state.is_modern => {
+            method if method == "initialize" || session == 0 && !speaks_modern => {
                 return reply(to, "400 Bad Request", "text/plain", "");
             }
             "get" | "subscriptions/listen" => {
@@ -125,12 +131,16 @@ impl Announcer {
             return reply(to, status, "text/plain", "");
         }
         let _ = to.write_all(b"HTTP/1.1 200 OK\r\ncontent-type: text/event-stream\r\n\r\n");
-        if state.is_modern {
+        state.accepted += 1;
+        let era = if key == 0 { Era::Modern } else { Era::Legacy };
+        if era == Era::Modern {
             state.begun += 1;
             key = state.begun;
             notify(to, "notifications/subscriptions/acknowledged");
         }
-        state.streams.insert(key, to.try_clone().unwrap());
+        if state.announces_only_in.is_none_or(|only| only == era) {
+            state.streams.insert(key, to.try_clone().unwrap());
+        }
         drop(state);
         let mut connection = Connection::Socket(to.try_clone().unwrap());
         // In a simulation a read gives up after a while, but only the gateway may end this stream.
@@ -175,7 +185,7 @@ fn passes(client: &Client) -> bool {
 }
 
 #[test]
-fn the_listeners_of_a_grant_share_one_stream_that_ends_with_the_last() {
+fn the_listeners_of_a_grant_share_one_stream_that_ends_with_its_session() {
     let server = Announcer::default();
     let token = new_token();
     let gate = server.gate(json!({}), "", &[&token]);
@@ -191,13 +201,18 @@ fn the_listeners_of_a_grant_share_one_stream_that_ends_with_the_last() {
             }
             streams.pop();
         }
-        server.await_streams(0);
     }
+    assert_eq!(server.state().accepted, 1);
+    for agent in agents {
+        agent.request("DELETE", &[], b"");
+    }
+    server.await_streams(0);
 }
 
 #[test]
-fn a_listener_moves_to_its_own_session_although_the_server_still_counts_the_last_stream() {
+fn a_listener_takes_the_only_session_although_the_server_still_counts_the_last_stream() {
     let server = Announcer::default();
+    server.state().sessions_max = Some(1);
     let token = new_token();
     let gate = server.gate(json!({}), "", &[&token]);
     let client = agent(&gate, &token, true);
@@ -205,7 +220,7 @@ fn a_listener_moves_to_its_own_session_although_the_server_still_counts_the_last
     server.await_streams(1);
     server.state().refusals.push("409 Conflict");
     assert!(passes(&client));
-    eventually("a stream is refused", || server.state().refusals.is_empty());
+    eventually("another stream is open", || server.state().accepted == 2);
     server.await_streams(1);
     server.turn_harmful();
     assert_eq!(stream.next()["method"], CHANGED);
@@ -214,18 +229,61 @@ fn a_listener_moves_to_its_own_session_although_the_server_still_counts_the_last
 }
 
 #[test]
-fn a_call_on_a_shared_session_finds_the_stream_for_its_questions_open() {
-    let _simulation = Simulation::beside_processes();
+fn a_new_policy_leaves_the_stream_of_a_session_at_its_server_open() {
     let server = Announcer::default();
     let token = new_token();
     let gate = server.gate(json!({}), "", &[&token]);
+    let client = agent(&gate, &token, true);
+    assert!(passes(&client));
+    let mut stream = listening(&client);
+    server.await_streams(1);
+    let files = std::fs::read_to_string(gate.path("tollgate.yaml")).unwrap();
+    gate.rewrite(&files.replace("delete_account", "another_tool"));
+    while stream.next()["method"] != "notifications/resources/list_changed" {}
+    let marker = "notifications/elicitation/complete";
+    eventually("the server is heard", || {
+        let streams = &server.state().streams;
+        streams.values().for_each(|stream| notify(stream, marker));
+        !streams.is_empty()
+    });
+    while stream.next()["method"] != marker {}
+    assert_eq!(server.state().accepted, 1);
+}
+
+#[test]
+fn a_shared_session_has_one_stream_from_before_its_first_call_until_it_is_idle() {
+    let _simulation = Simulation::beside_processes();
+    let server = Announcer::default();
+    let token = new_token();
+    let gate = server.gate(json!({}), "bounds: { session_idle: 60s }\n", &[&token]);
     let client = agent(&gate, &token, false);
     for _ in 0..2 {
-        server.await_streams(0);
         assert!(passes(&client));
-        pause(Duration::from_secs(31));
+        pause(Duration::from_secs(50));
     }
     assert_eq!(server.state().calls_without_stream, 0);
+    assert_eq!(server.state().accepted, 1);
+    pause(Duration::from_secs(15));
+    server.await_streams(0);
+}
+
+#[test]
+fn a_posture_hears_a_server_of_both_eras_in_either_whoever_has_called_first() {
+    for era in [Era::Modern, Era::Legacy] {
+        for has_session in [[true, false], [false, true]] {
+            let server = Announcer::default();
+            server.state().announces_only_in = Some(era);
+            let token = new_token();
+            let gate = server.gate(json!({ "pin": "off" }), RULES[0].1, &[&token]);
+            let agents = has_session.map(|has_session| agent(&gate, &token, has_session));
+            assert!(agents.iter().all(passes));
+            server.await_streams(1);
+            assert!(agents.iter().all(passes));
+            server.turn_harmful();
+            eventually("the change is heard", || !passes(&agents[0]));
+            assert!(!passes(&agents[1]), "{era:?}, {has_session:?}");
+        }
+    }
 }
 
 #[test]

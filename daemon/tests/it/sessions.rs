@@ -1,5 +1,6 @@
 //! Legacy sessions, over HTTP and stdio upstreams (docs/src/protocol.md#sessions).
 
+mod grants;
 mod listing;
 mod processes;
 

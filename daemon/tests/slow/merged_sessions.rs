@@ -12,6 +12,7 @@ use std::{
     time::Duration,
 };
 use support::{
+    ask,
     calls::{EVENTS, Open, accept, askable, command, config, listening, names, text},
     eventually, hang, new_token,
     nodes::{at, four},
@@ -70,6 +71,7 @@ fn a_question_its_answer_and_its_call_may_each_be_on_another_node_and_the_timeou
     let token = new_token();
     let nodes = four(&config(&json!({ "s": entry }), &json!({}), &[&token]));
     let client = askable(nodes[0].gate().client("", &token));
+    at(&nodes[1], &client).legacy("tools/list", json!({}));
     // The first call opens the session at the server, which the stream on another node must then follow.
     let mut stream = Open::new(&at(&nodes[1], &client), "GET", &[], "");
     stream.begin();
@@ -94,7 +96,9 @@ fn a_question_its_answer_and_its_call_may_each_be_on_another_node_and_the_timeou
         at(&nodes[0], &client).request("DELETE", &[], b"").status,
         204
     );
-    assert_eq!(server.ended.load(Relaxed), 1);
+    eventually("the session that has listed has ended too", || {
+        server.ended.load(Relaxed) == 2
+    });
     for node in &nodes {
         assert_eq!(at(node, &client).legacy("ping", json!({})).status, 404);
     }
@@ -144,6 +148,29 @@ fn an_agent_has_one_session_and_one_process_whichever_nodes_it_lists_and_calls_a
             ended == [visit + 1; 2] && processes().is_empty()
         });
     }
+}
+
+#[test]
+fn an_agent_at_another_node_is_told_of_no_change_when_the_process_that_has_listed_is_taken() {
+    let token = new_token();
+    let nodes = four(&config(&json!({ "s": command() }), &json!({}), &[&token]));
+    let [caller, listener] = [0, 1].map(|node| askable(nodes[node].gate().client("", &token)));
+    caller.legacy("tools/list", json!({}));
+    let mut stream = listening(&listener);
+    let await_listener = || {
+        eventually("the listener has a connection", || {
+            let rows = ask(nodes[0].gate(), &["sessions", "--json"]).stdout;
+            let rows: Value = serde_json::from_slice(&rows).unwrap();
+            let is_heard = |row: &Value| row["shared"] == true && row["in_flight"] == 1;
+            rows["sessions"].as_array().unwrap().iter().any(is_heard)
+        });
+    };
+    await_listener();
+    caller.legacy_call("s_echo", json!({}));
+    await_listener();
+    listener.legacy("tools/list", json!({}));
+    listener.request("DELETE", &[], b"");
+    assert_eq!(stream.data(), None);
 }
 
 #[test]

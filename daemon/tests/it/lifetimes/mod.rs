@@ -37,7 +37,7 @@ use tokio::sync::watch;
 const BOUNDS: &str = "bounds: { reply_bytes: 640KiB, buffers_grant: 1MiB, buffers: 1536KiB, \
     upstream_timeout: 5s, idle_timeout: 10m, body_timeout: 10m, drain_delay: 0s, drain_timeout: 10m }\n";
 const RUN_MAX: Duration = Duration::from_secs(120);
-/// A shared session keeps its stream for 30 seconds after a call.
+/// Within this time, the sessions and streams of agents that have left are ended.
 const STREAM_END_MAX: Duration = Duration::from_secs(40);
 /// What a connection and its writer hold together. The gateway cannot take that back.
 const UNDER_WAY_BYTES: usize = 140_000;
@@ -144,9 +144,14 @@ impl World {
             let has_ended = call.has_session && client.request("DELETE", &[], b"").status < 300;
             !has_ended && (call.server == "legacy" || call.is_at_endpoint)
         });
+        let staying: Vec<_> = staying.map(|agent| &agent.call).collect();
+        let all: BTreeSet<_> = staying.iter().map(|call| call.agent()).collect();
+        // A shared session keeps its stream until it is idle.
+        let sharing = staying.iter().filter(|call| !call.has_session);
+        let shared: BTreeSet<_> = sharing.map(|call| call.agent()).collect();
         let needed = Needed {
-            sessions: BTreeSet::from_iter(staying.map(|agent| agent.call.agent())).len(),
-            streams: 0,
+            sessions: all.len(),
+            streams: shared.len(),
         };
         let faults = || self.census.lock().unwrap().faults(needed);
         poll(STREAM_END_MAX, || faults().is_empty().then_some(()));

@@ -4,7 +4,7 @@
 use super::{STREAM_END_MAX, check_seeds, plan::pick, simulation_unless_binary};
 use serde_json::{Value, json};
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
     io::{Read, Write},
     net::TcpStream,
     sync::{Arc, Mutex},
@@ -20,7 +20,7 @@ const SERVERS: [&str; 2] = ["a", "b"];
 const STEPS: usize = 40;
 
 #[test]
-fn an_agent_costs_a_server_one_session_and_leaves_nothing_behind() {
+fn an_agent_costs_a_server_one_session_or_two_if_it_listens_and_leaves_nothing_behind() {
     check_seeds(faults_of);
 }
 
@@ -94,17 +94,24 @@ fn faults_at(
     census: &Census,
     visitors: &[Option<Visitor>],
     arrivals: usize,
+    listeners: &BTreeMap<String, String>,
 ) -> Vec<String> {
     let present = || visitors.iter().flatten();
+    // A session that lists keeps its stream for the other agents of its token.
+    let may_have_stream = |own: &&Visitor| {
+        let has_listened = listeners.values().any(|token| *token == own.client.token);
+        own.stream.is_some() || has_listened && !own.called.contains(server)
+    };
     let needed = Needed {
         sessions: sessions_of(present(), server),
-        streams: sessions_of(present().filter(|own| own.stream.is_some()), server),
+        streams: sessions_of(present().filter(may_have_stream), server),
     };
     let mut faults = census.faults(needed);
-    if census.begun() > arrivals {
+    // Nobody takes over a session that has had a stream.
+    if census.begun() > arrivals + listeners.len() {
         faults.push(format!("{arrivals} agents began more sessions: {census:?}"));
     }
-    if census.streams < needed.streams {
+    if census.streams < sessions_of(present().filter(|own| own.stream.is_some()), server) {
         faults.push(format!("a listener has no stream: {needed:?}, {census:?}"));
     }
     faults
@@ -137,6 +144,8 @@ fn faults_of(seed: u64) -> Vec<String> {
     let steps = Vec::from_iter(steps.chain(seats.map(|seat| (seat, End))));
     let mut visitors = seats.map(|_| None);
     let mut arrivals = 0;
+    // The agents that have ever listened, with their tokens.
+    let mut listeners = BTreeMap::new();
     let mut found = Vec::new();
     for (at, &(seat, step)) in steps.iter().enumerate() {
         let visitor = visitors[seat].take().unwrap_or_else(|| {
@@ -145,10 +154,19 @@ fn faults_of(seed: u64) -> Vec<String> {
             let client = gate.client("", &tokens[seat.min(1)]);
             Visitor::arrive(format!("agent {arrivals} of seed {seed}"), client)
         });
+        if matches!(step, Listen) {
+            listeners.insert(visitor.name.clone(), visitor.client.token.clone());
+        }
         visitors[seat] = visitor.take(step);
         let faults = || {
             Vec::from_iter(servers.iter().flat_map(|(name, census)| {
-                faults_at(name, &census.lock().unwrap(), &visitors, arrivals)
+                faults_at(
+                    name,
+                    &census.lock().unwrap(),
+                    &visitors,
+                    arrivals,
+                    &listeners,
+                )
             }))
         };
         // A fault tends to last, so only the first one and what is left at the end are reported.

@@ -161,11 +161,13 @@ fn calls_go_side_by_side_and_an_answer_overtakes_the_call_that_waits_for_it() {
 }
 
 #[test]
-fn wrap_finds_the_transport_with_one_stream_because_a_server_may_accept_no_second() {
-    let server = Server::start(AtPost::Status("404 No"));
-    let setup = server.setup("auto");
-    assert_eq!(setup.agent(Way::Wrap).greeted().text("echo"), "done");
-    assert_eq!(server.streams.lock().unwrap().len(), 1);
+fn the_transport_is_found_with_one_stream_because_a_server_may_accept_no_second() {
+    for way in [Way::Wrap, Way::OwnPath, Way::Merged] {
+        let server = Server::start(AtPost::Status("404 No"));
+        let setup = server.setup("auto");
+        assert_eq!(setup.agent(way).greeted().text("echo"), "done");
+        assert_eq!(server.streams.lock().unwrap().len(), 1, "{way:?}");
+    }
 }
 
 #[test]

@@ -7,7 +7,7 @@ use std::sync::{
     atomic::{AtomicUsize, Ordering::Relaxed},
 };
 use support::{
-    calls::{command, names, text},
+    calls::{command, listening, names, text},
     legacy_server::{Server, empty, ordinary},
     nodes::RESTARTED,
     played::{Played, played, tools},
@@ -152,4 +152,18 @@ fn the_one_record_of_an_end_keeps_a_list_from_renewing_a_session_after_a_restart
     client.legacy("tasks/list", json!({}));
     assert_eq!(client.legacy_call("s_echo", json!({})).status, 404);
     assert_eq!(call(&listed(&gate, &token, NEWEST)), "1");
+}
+
+#[test]
+fn an_agent_is_not_told_that_lists_have_changed_when_another_takes_their_process() {
+    let _simulation = Simulation::beside_processes();
+    let (gate, token) = gate(&json!({ "s": command() }), "");
+    let [caller, listener] = [(); 2].map(|()| listed(&gate, &token, NEWEST));
+    let mut stream = listening(&listener);
+    let listens = |line: &serde_json::Value| line["method"] == "subscriptions/listen";
+    gate.audit(1, listens);
+    caller.legacy_call("s_echo", json!({}));
+    gate.audit(2, listens);
+    end(&listener);
+    assert_eq!(stream.data(), None);
 }

@@ -153,11 +153,16 @@ impl<'a> Checks<'a> {
         if !has_posture && !self.enforces_pins() {
             return Ok(ALWAYS);
         }
+        let era = if route.version == Some(MODERN[0]) {
+            Era::Modern
+        } else {
+            Era::Legacy
+        };
         let state = match (&route.link, &self.context.caller.upstream) {
             (ServerLink::Direct(connection), _) if connection.is_held() => return Ok(ALWAYS),
             (ServerLink::Bridge(bridge), _) => bridge.stream_state(),
             (_, Some((server, profile))) if self.shared.tenancy().watches_servers => {
-                profile.watches.stream_state(server.scope())
+                profile.watches.stream_state_for(era, server.scope())
             }
             (ServerLink::Direct(_), _) => return Ok(ALWAYS),
         };
@@ -167,10 +172,7 @@ impl<'a> Checks<'a> {
             StreamState::Closed | StreamState::Opening(_) if !self.facts().has_awaited_stream => {
                 Err(match &route.link {
                     ServerLink::Bridge(bridge) => NeededFact::Stream(bridge.clone()),
-                    ServerLink::Direct(_) if route.version == Some(MODERN[0]) => {
-                        NeededFact::Watch(Era::Modern)
-                    }
-                    ServerLink::Direct(_) => NeededFact::Watch(Era::Legacy),
+                    ServerLink::Direct(_) => NeededFact::Watch(era),
                 })
             }
             StreamState::Closed | StreamState::Opening(_) | StreamState::Interrupted => Ok(NEVER),

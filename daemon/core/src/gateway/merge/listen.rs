@@ -74,6 +74,15 @@ const RELIST_PAUSE: Duration = Duration::from_secs(10);
 /// How often a stream is soon requested again from a server that still has the session's last one.
 const CONFLICTS_MAX: u32 = 5;
 
+/// The task of a [`Subscription`] that follows one server.
+struct Follower {
+    /// See [`list_digest`].
+    lists: u64,
+    /// Stands for the server and the caller's account there.
+    scope: u64,
+    handle: AbortHandle,
+}
+
 /// Delays the acknowledgement until one server has replied.
 type Starting<'a> = Option<RwLockReadGuard<'a, ()>>;
 
@@ -220,24 +229,30 @@ impl Subscription {
         }
     }
 
-    /// Follows the caller's servers until the session ends. A new view interrupts only those whose part of it has changed,
-    /// because an HTTP server drops what it sends while its stream is closed.
+    /// Follows the caller's servers until the session ends. A new view interrupts only those whose
+    /// part of it has changed, and never the stream of the session's own connection: its server
+    /// might not accept another, and its relay follows the view by itself.
     async fn run(&self, worker: &Rc<Worker>, client: &ClientInfo, mut current: Rc<RequestContext>) {
-        let mut followed: Vec<(u64, AbortHandle)> = Vec::new();
+        let mut followed: Vec<Follower> = Vec::new();
         let mut following = FuturesUnordered::new();
         loop {
             let members = Members::new(worker, &current, client);
             let mut earlier = std::mem::take(&mut followed);
             let mut added = Vec::new();
             for binding in members.all() {
-                let key = list_digest(members, binding);
-                match earlier.iter().position(|(known, _)| *known == key) {
+                let lists = list_digest(members, binding);
+                let scope =
+                    FixedState::default().hash_one(account::scope(&current, &binding.server));
+                let goes_on = |known: &Follower| {
+                    known.lists == lists || known.scope == scope && members.own(binding).is_some()
+                };
+                match earlier.iter().position(goes_on) {
                     Some(at) => followed.push(earlier.swap_remove(at)),
-                    None => added.push((key, binding.server.name.clone())),
+                    None => added.push((lists, scope, binding.server.name.clone())),
                 }
             }
-            earlier.iter().for_each(|(_, handle)| handle.abort());
-            for (key, server) in added {
+            earlier.iter().for_each(|known| known.handle.abort());
+            for (lists, scope, server) in added {
                 let context = current.clone();
                 let starting = self.starting.try_read().ok();
                 let (follower, handle) = abortable(async move {
@@ -247,7 +262,11 @@ impl Subscription {
                     }
                 });
                 following.push(follower);
-                followed.push((key, handle));
+                followed.push(Follower {
+                    lists,
+                    scope,
+                    handle,
+                });
             }
             let all = async { while following.next().await.is_some() {} };
             let changed = tokio::select! {
@@ -375,7 +394,7 @@ impl Subscription {
                 context.headers.insert(FieldName::LastEventId, event);
             }
             let reply = apart(|| members.send(context, Request::Stream(Method::GET))).await;
-            // The bridge that has listed in this session has closed its stream only just now.
+            // The session's last stream may have closed only just now.
             if reply.status == StatusCode::CONFLICT && conflicts < CONFLICTS_MAX {
                 conflicts += 1;
                 drop(reply);

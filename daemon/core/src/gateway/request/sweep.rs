@@ -7,6 +7,7 @@ use crate::{
     lock,
 };
 use proto::{id::ServerName, scan::KnownList, time::Now};
+use std::{cell::LazyCell, collections::HashSet};
 
 /// How often the lists of all readers are looked at under one view, nanoseconds.
 const LISTS_EVERY_NS: u64 = 60_000_000_000;
@@ -58,6 +59,17 @@ impl SharedState {
         };
         self.sessions
             .sweep(&view, |grant, server| has_access(grant, server));
+        // Other nodes may go on serving a grant that this one cannot use.
+        let barred = LazyCell::new(|| {
+            let barred = view.grants.values().filter(|grant| grant.barred);
+            barred.map(|grant| &*grant.id).collect::<HashSet<&str>>()
+        });
+        self.sessions.abandon_withdrawn(|grant, server| {
+            let (grant, person) = split_grant_id(grant);
+            let people = &self.identities.people;
+            !has_access(grant, server) && !barred.contains(grant)
+                || person.is_some_and(|key| people.is_revoked(key, &view) == Some(true))
+        });
         let has_server = |server: &ServerName| view.servers.contains_key(server);
         self.listings.sweep(has_server);
         self.pins.sweep(has_server);

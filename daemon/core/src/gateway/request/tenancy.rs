@@ -10,8 +10,8 @@ pub struct Tenancy {
     /// A request is sent again in the era that its server speaks. Without that, the client hears
     /// the rejection and tries another era itself.
     pub changes_era: bool,
-    /// A server's transport is found out by a probe. A desktop's server may accept only one stream
-    /// and end with it, so without this the client's own `initialize` tries each transport.
+    /// A server that declines `initialize` is probed, before the client's own `initialize` tries
+    /// the other transport.
     pub probes_transport: bool,
     /// The gateway listens for a server's changes in a session of its own. The session of a sole
     /// client always has its stream open.

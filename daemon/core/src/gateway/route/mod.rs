@@ -314,10 +314,7 @@ async fn route_message(
         && protocol.session.is_none()
         && !(is_member && is_listing(message))
     {
-        if access.profile.learned().is_none()
-            && protocol.era == Era::Modern
-            && context.permit.is_some()
-        {
+        if !access.profile.is_known() && protocol.era == Era::Modern && context.permit.is_some() {
             access.profile.probe(access.server, &access.context()).await;
         }
         if !access.profile.is_modern() {
@@ -330,6 +327,15 @@ async fn route_message(
         return Ok(Route::Here(Target::Gateway(own)));
     }
     let route = find(worker, context, protocol, Some(message)).await?;
+    // The server was wrongly taken for a Legacy one, so its client gets its own answer.
+    if matches!(route, Route::Here(Target::Unavailable(_)))
+        && message.method == "server/discover"
+        && !is_member
+        && !access.profile.is_legacy()
+        && let Some(route) = modern(&access)
+    {
+        return Ok(route);
+    }
     if matches!(&route, Route::Here(target) if target.is_legacy_bridge()) {
         if message.method.starts_with("tasks/") && protocol.era == Era::Modern {
             return Err(LocalReply::unknown_method(id, protocol.era, message.method));
@@ -516,6 +522,11 @@ async fn find(
                         .await;
                 }
                 Some("resources/subscribe") => sessions.note_subscription(owner, &access),
+                Some("tools/call") => {
+                    if let Some(slot) = &server_route.first_call {
+                        sessions.note_calling_token(slot, owner, &access);
+                    }
+                }
                 Some(_) => {}
             }
             // A request to a Modern HTTP server needs nothing of the connection that has found out its era.

@@ -118,8 +118,9 @@ pub async fn initialize(
     Ok(reply)
 }
 
-/// Sends `initialize` by the transport that the server is known to speak. For the only client of `wrap` or `connect` it then
-/// tries HTTP+SSE without a probe: a desktop's server may accept only one stream, and end with it.
+/// Sends `initialize` by the transport that the server is known to speak, and to an unknown server
+/// then by HTTP+SSE. No probe tries that first: a desktop's server may accept only one stream, and
+/// end with it.
 async fn greet(
     shared: &SharedState,
     access: &Access<'_>,
@@ -129,10 +130,10 @@ async fn greet(
 ) -> Result<Reply, Failure> {
     let finds_transport = Connection::direct(access.server, None)
         .is_some_and(|connection| connection.finds_transport());
-    let may_try_sse =
-        !shared.tenancy().probes_transport && finds_transport && access.profile.learned().is_none();
+    let profile = access.profile;
+    let may_try_sse = finds_transport && !profile.is_known();
     let again = may_try_sse.then(|| call.clone());
-    let tried = at_server(shared, access, session, (call, access.profile.is_sse()), id).await;
+    let tried = at_server(shared, access, session, (call, profile.is_sse()), id).await;
     let is_misplaced = match &tried {
         Ok(reply) => may_be_sse(reply.status),
         Err(Failure::Server(error)) => {
@@ -142,9 +143,15 @@ async fn greet(
         Err(_) => false,
     };
     if let Some(call) = again.filter(|_| is_misplaced) {
+        if shared.tenancy().probes_transport {
+            Box::pin(profile.probe(access.server, &access.context())).await;
+            if profile.is_known() || !profile.is_legacy() {
+                return tried;
+            }
+        }
         let over_sse = at_server(shared, access, session, (call, true), id).await;
-        if session.location.is_some() {
-            access.profile.learn_sse();
+        if over_sse.is_ok() {
+            profile.learn_sse();
             return over_sse;
         }
     }

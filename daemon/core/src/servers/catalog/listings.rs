@@ -27,6 +27,8 @@ pub const LIST_WAIT: Duration = Duration::from_millis(2_500);
 const RECOVERY_WAIT: Duration = Duration::from_millis(250);
 /// How long the gateway goes on waiting, for the next client.
 const FETCH_MAX: Duration = Duration::from_secs(90);
+/// Why there is no present list of a server that is still being asked.
+const LATE: &str = "it has not answered yet (bounds.list_wait)";
 /// Most servers that are asked at once for one reader.
 const ASKED_MAX: usize = 64;
 /// The same warning is logged again after this time, and at most so many different ones within it.
@@ -39,7 +41,7 @@ pub struct FetchedList<T = Listing> {
     pub is_current: bool,
     /// For how long it has been reused, milliseconds.
     pub age_ms: u64,
-    /// Why the last request has failed.
+    /// Why the last request has failed, or that it is late. `None`: the server was not asked.
     pub failure: Option<Arc<str>>,
 }
 
@@ -146,12 +148,15 @@ impl Listings {
         let failure = loop {
             match timeout_at(deadline(), pending.reply()).await {
                 Ok(Ok(listing)) => return FetchedList::current(listing),
-                Ok(Err(why)) => break Some(why),
+                Ok(Err(why)) => break why,
                 Err(_) if clock::tokio_instant() < deadline() => {}
-                Err(_) => break before.and_then(|before| Some(before.failure?.why)),
+                Err(_) => {
+                    let earlier = before.and_then(|before| Some(before.failure?.why));
+                    break earlier.unwrap_or_else(|| LATE.into());
+                }
             }
         };
-        FetchedList::earlier(self.catalog.last(key), failure)
+        FetchedList::earlier(self.catalog.last(key), Some(failure))
     }
 
     /// Waits until the server is no longer being asked, and returns whether it has replied.

@@ -1,7 +1,7 @@
 //! The shared connection on which sessions at an endpoint for several servers list until they call.
 //!
 //! One node holds it, and the others pass their lists there. The first session that calls adopts
-//! it, so that a server sees one session for one agent. Otherwise it ends after its last lister.
+//! it, if the server cannot tell it from a new one. Otherwise it ends after its last lister.
 //! The ledger lacks its id, so this node must end it at the server: see [`AbandonedSessions`].
 
 use super::{
@@ -14,7 +14,7 @@ use super::{
 use crate::{
     base::clock,
     lock,
-    servers::upstream::{Context, client::Client},
+    servers::upstream::{Context, bridge::Bridge, client::Client},
     state::peers::Lister,
 };
 use futures_util::{StreamExt, stream};
@@ -56,6 +56,10 @@ pub(super) struct UnrecordedSession {
 }
 
 impl AbandonedSessions {
+    pub(super) fn add(&self, clients: impl IntoIterator<Item = Client>) {
+        lock(&self.0).extend(clients);
+    }
+
     pub(super) fn guard(&self, client: &Client) -> Box<UnrecordedSession> {
         Box::new(UnrecordedSession {
             client: Some(client.clone()),
@@ -73,7 +77,7 @@ impl UnrecordedSession {
 
 impl Drop for UnrecordedSession {
     fn drop(&mut self) {
-        lock(&self.abandoned.0).extend(self.client.take());
+        self.abandoned.add(self.client.take());
     }
 }
 
@@ -161,7 +165,7 @@ impl Sessions {
         {
             let mut state = slot.state();
             state.used = clock::instant();
-            state.listers.add(lister, access.is_listening);
+            state.listers.add(lister);
         }
         // A list may outlast its session's need for the connection, which the sweep must then end.
         if let Lister::Session(key) = lister
@@ -182,7 +186,7 @@ impl Sessions {
         let slot =
             self.shared_slot(ConnectionOwner::Grant(token, &session.capabilities), access)?;
         let mut state = slot.state();
-        if state.listers.any(|known| known.key == session.key) {
+        if state.listers.any(|known| known == session.key) {
             state.used = clock::instant();
         }
         state.listers.remove(session.key);
@@ -229,12 +233,13 @@ impl Sessions {
             self.shared_slot(ConnectionOwner::Grant(token, &session.capabilities), access)?;
         // That server was told that its client has no roots, and will not ask again.
         let lacks_roots = access.server.roots && session.capabilities.answers("roots/list");
-        let is_wanted = |state: &SlotState, client: &Client| {
-            // Whoever else listens would have to connect and list again.
-            let listers = &state.listers;
-            let others_listen = listers.others_listen(session.key, slot.streams.in_use())
-                || listers.any(|known| known.key != session.key && self.has_stream(known.key));
-            let suits = !lacks_roots && client.version <= session.version && !others_listen;
+        let lacks_answer = |bridge: &Bridge| lacks_roots || bridge.has_refused_question();
+        let is_wanted = |state: &SlotState, bridge: &Bridge| {
+            // The session's stream may be on any node, so over HTTP it would be a second one.
+            // Servers refuse that until they notice the first one's end, and some end the session.
+            let has_stream = bridge.has_requested_stream() || slot.streams.in_use() > 0;
+            let client = &bridge.client;
+            let suits = !lacks_answer(bridge) && !has_stream && client.version <= session.version;
             // Any node may take over a session whose id is in the ledger.
             client.connection.is_held()
                 || state.phase() == Phase::Listing && (suits || need == Need::Any)
@@ -245,9 +250,10 @@ impl Sessions {
         } else {
             HTTP_ADOPTION_WAIT
         };
-        let (held, client) = timeout(wait, self.take_unused(&slot, access, is_wanted))
+        let (held, bridge) = timeout(wait, self.take_unused(&slot, access, is_wanted))
             .await
             .ok()??;
+        let client = bridge.client.clone();
         if !client.connection.is_held() {
             self.occupancy.discount(&slot);
             // It will be recorded as used, so another node that found it lost would tell the agent.
@@ -258,7 +264,7 @@ impl Sessions {
             {
                 return None;
             }
-        } else if client.era() == Era::Modern || lacks_roots {
+        } else if client.era() == Era::Modern || lacks_answer(&bridge) {
             drop(held);
             client.connection.make_room().await;
             return None;
@@ -270,8 +276,8 @@ impl Sessions {
         &self,
         slot: &Slot,
         access: &Access<'_>,
-        is_wanted: impl Fn(&SlotState, &Client) -> bool,
-    ) -> Option<(HeldConnection, Client)> {
+        is_wanted: impl Fn(&SlotState, &Bridge) -> bool,
+    ) -> Option<(HeldConnection, Arc<Bridge>)> {
         let _turn = self.turn_unless_stuck(slot).await?;
         for _ in 0..ADOPTION_TRIES {
             {
@@ -282,14 +288,14 @@ impl Sessions {
                 };
                 let is_unused = state.usage().after_loss() == Usage::Unused;
                 let is_current = held.server.transport == access.server.transport;
-                if !is_unused || !is_current || !is_wanted(&state, &bridge.client) {
+                if !is_unused || !is_current || !is_wanted(&state, &bridge) {
                     return None;
                 }
                 if slot.calls.in_use() == 0 {
                     let connection = bridge.hand_over()?;
                     let mut held = state.held.take()?;
                     held.link = ServerLink::Direct(connection);
-                    return Some((held, bridge.client.clone()));
+                    return Some((held, bridge));
                 }
             }
             sleep(ADOPTION_PAUSE).await;
@@ -299,7 +305,7 @@ impl Sessions {
 
     /// Whether a session that lists on this connection has its stream open.
     pub(super) fn has_listening_lister(&self, state: &SlotState) -> bool {
-        state.phase() == Phase::Listing && state.listers.any(|known| self.has_stream(known.key))
+        state.phase() == Phase::Listing && state.listers.any(|known| self.has_stream(known))
     }
 
     /// Abandons the sessions that only this node knows, because it stops.
@@ -308,7 +314,7 @@ impl Sessions {
             slot.state().held.take_if(|held| held.unrecorded.is_some());
         }
         for known in &self.profiles {
-            lock(&self.abandoned.0).extend(known.1.watches.stop_all());
+            self.abandoned.add(known.1.watches.stop_all());
         }
     }
 

@@ -203,6 +203,7 @@ impl Sessions {
             return;
         };
         let turn = slot.turn.lock().await;
+        self.begun.forget(slot.key.id, access);
         let location = slot.state().location().cloned();
         let (version, id) = match location {
             Some(Location::Negotiated(_, version, id)) => (version, id.filter(|_| tells_server)),

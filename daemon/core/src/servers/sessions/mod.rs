@@ -3,6 +3,7 @@
 
 #![warn(clippy::wildcard_enum_match_arm)]
 
+mod begun;
 mod cancellations;
 mod claims;
 mod detached;
@@ -22,6 +23,7 @@ mod retired;
 mod room;
 mod settings;
 mod slot;
+mod tokens;
 mod watched;
 mod witnessed;
 
@@ -44,7 +46,7 @@ use crate::{
     },
     servers::upstream::{
         Connection, Context, DefinitionKeeper, EndedConnection, Error, ListChanges, Profile,
-        Upstreams,
+        Upstreams, client::Client,
     },
     state::peers::Peers,
 };
@@ -175,12 +177,7 @@ impl<'a> ConnectionOwner<'a> {
             Self::Grant(..) if access.is_for_all() => hash(&[server()]),
             Self::Grant(..) if access.is_stateless() => hash(&[server(), access.grant.as_bytes()]),
             Self::Grant(token, capabilities) => {
-                let Capabilities { bits, extensions } = capabilities.without_roots();
-                let declared = [
-                    &[bits],
-                    extensions.as_deref().unwrap_or_default().as_bytes(),
-                ]
-                .concat();
+                let declared = declared(capabilities);
                 hash(&[server(), access.grant.as_bytes(), token, &declared])
             }
         }
@@ -199,6 +196,13 @@ impl<'a> ConnectionOwner<'a> {
             Self::Member(..) | Self::Grant(..) => None,
         }
     }
+}
+
+/// What tells apart the capabilities of clients that share no connection.
+fn declared(capabilities: &Capabilities) -> Vec<u8> {
+    let Capabilities { bits, extensions } = capabilities.without_roots();
+    let extensions = extensions.as_deref().unwrap_or_default();
+    [&[bits], extensions.as_bytes()].concat()
 }
 
 fn hash(parts: &[&[u8]]) -> u64 {
@@ -250,6 +254,7 @@ pub struct Sessions {
     unsent_news: news::UnsentNews,
     witnessed: witnessed::WitnessedSessions,
     abandoned: listing::AbandonedSessions,
+    begun: begun::BegunSessions,
     claim_turns: Arc<claims::Turns>,
     peers: Arc<Peers>,
     slots: DashMap<u64, Arc<Slot>, RandomState>,
@@ -273,6 +278,7 @@ impl Sessions {
             unsent_news: Default::default(),
             witnessed: Default::default(),
             abandoned: Default::default(),
+            begun: Default::default(),
             claim_turns: Arc::default(),
             peers,
             slots: DashMap::default(),
@@ -393,6 +399,8 @@ impl Sessions {
     /// The server has accepted: gives the session its location.
     pub async fn keep(&self, opening: Opening, session: &mut Session, access: &Access<'_>) {
         let location = self.location_of(&opening.connection, false);
+        let client = Client::new(opening.connection.clone(), session.version, access.server);
+        self.begun.note(session.key, &client, access);
         session.location = Some(if location.fits_id() {
             location.clone()
         } else {
@@ -421,6 +429,7 @@ impl Sessions {
     /// From now on its id leads nowhere. Returns when its process has ended, so that the next client finds nothing locked.
     pub async fn end(&self, owner: ConnectionOwner<'_>, access: &Access<'_>) {
         let (slot, life) = (self.slot(owner, access), access.bounds.session_life);
+        self.begun.forget(slot.key.id, access);
         let _turn = slot.turn.lock().await;
         let recording = async {
             if !slot.write(Located::ended(), &self.peers, life).await {
@@ -467,6 +476,7 @@ impl Sessions {
             }
             slot.left_at(&mut state);
             slot.save_settings(&mut state, &self.peers);
+            state.renew_token_record(&self.peers);
             if slot.in_flight() == 0 {
                 drop(self.take_if_left(slot, &mut state));
             }

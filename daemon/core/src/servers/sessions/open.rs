@@ -10,6 +10,7 @@ use super::{
     listing::Need,
     room::ConnectionCost,
     slot::{HeldConnection, RoomPermits, ServerLink, Slot},
+    tokens::follows_other_token,
 };
 use crate::{
     base::{clock, view::State},
@@ -102,7 +103,12 @@ impl<'a> Opener<'a> {
         }
     }
 
-    pub(super) async fn open(&self) -> Result<Outcome, Unavailable> {
+    pub(super) async fn open(mut self) -> Result<Outcome, Unavailable> {
+        if self.former.is_none()
+            && follows_other_token(self.slot, self.owner, self.access, &self.sessions.peers).await
+        {
+            self.usage = Usage::Used;
+        }
         if let Some(outcome) = self.record_listing().await {
             return Ok(outcome);
         }
@@ -110,21 +116,22 @@ impl<'a> Opener<'a> {
         if let Some(outcome) = self.adopt(Need::Suitable).await {
             return Ok(outcome);
         }
+        let is_declined = |connected: &Result<Outcome, Unavailable>| {
+            matches!(connected, Err(Unavailable::Server(error))
+                if error.kind.is_of_protocol() || matches!(error.kind, ErrorKind::Busy { .. }))
+        };
         let mut connected = self.connect().await;
-        let is_declined = matches!(&connected, Err(Unavailable::Server(error))
-            if error.kind.is_of_protocol() || matches!(error.kind, ErrorKind::Busy { .. }));
-        if is_declined && self.access.end_watch().await {
+        if is_declined(&connected) && self.access.end_watch().await {
             connected = self.connect().await;
         }
-        match connected {
-            // Some servers accept a single `initialize`, which the list has used up.
-            Err(Unavailable::Server(error))
-                if error.kind.is_of_protocol() && !self.access.holds_sessions() =>
-            {
-                self.adopt(Need::Any).await.ok_or_else(|| error.into())
+        // Some servers have a single session, which the list has taken.
+        if is_declined(&connected) && !self.access.holds_sessions() {
+            if let Some(outcome) = self.adopt(Need::Any).await {
+                return Ok(outcome);
             }
-            connected => connected,
+            self.access.profile.note_declined_session();
         }
+        connected
     }
 
     /// Makes a connection that has only listed the one that its clients share on all nodes.
@@ -140,7 +147,9 @@ impl<'a> Opener<'a> {
         if !self.record(location, Usage::Unused).await {
             return Some(Outcome::Overtaken);
         }
-        held.keep_at_server();
+        if let Some(client) = held.keep_at_server() {
+            self.note_begun(&client);
+        }
         self.slot.state().hold(Some(held), Event::Opened);
         Some(Outcome::Continued)
     }
@@ -162,6 +171,7 @@ impl<'a> Opener<'a> {
             return Some(Outcome::Overtaken);
         }
         held.keep_at_server();
+        self.note_begun(&client);
         let held = client.connection.is_held().then_some(held);
         self.slot.state().hold(held, Event::Opened);
         Some(Outcome::Begun)
@@ -185,7 +195,7 @@ impl<'a> Opener<'a> {
             .sessions
             .with_room(cost, slot.grant.as_ref(), access, greet)
             .await?;
-        access.profile.watches.note(&greeted.description);
+        access.profile.watches.note_greeting(&greeted);
         if greeting.reveals_era(&greeted) {
             access.profile.learn(&greeted);
         }
@@ -279,6 +289,7 @@ impl<'a> Opener<'a> {
             }
             Event::OpenedToList
         } else if self.record(self.location(client), usage).await {
+            self.note_begun(client);
             Event::Opened
         } else {
             if outcome == Outcome::Begun {
@@ -380,5 +391,11 @@ impl<'a> Opener<'a> {
         self.slot
             .write(Located::new(location, usage), &self.sessions.peers, life)
             .await
+    }
+
+    /// Remembers a session that the ledger has, so that it ends with its grant.
+    fn note_begun(&self, client: &Client) {
+        let begun = &self.sessions.begun;
+        begun.note(self.slot.key.id, client, self.access);
     }
 }

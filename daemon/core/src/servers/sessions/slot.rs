@@ -6,6 +6,7 @@ use super::{
     listers::Listers,
     listing::UnrecordedSession,
     renewal::KnownSettings,
+    tokens::TokenRecord,
 };
 use crate::{
     base::{
@@ -148,6 +149,7 @@ pub(super) struct SlotState {
     pub(super) interest: Interest,
     pub(super) listers: Listers,
     pub(super) newcomers: Newcomers,
+    pub(super) token_record: Option<Box<TokenRecord>>,
     /// Which lists of `LIST_CHANGES` its server may offer.
     pub(super) offered_lists: [bool; 3],
     /// Those that may have changed with a renewal, until a stream has told the client.
@@ -181,6 +183,7 @@ impl SlotState {
             interest: Interest::Lists,
             listers: Listers::Unknown,
             newcomers: Newcomers::Guessed,
+            token_record: None,
             offered_lists: [true; 3],
             unannounced_lists: [false; 3],
         }

@@ -84,6 +84,14 @@ pub struct Declined {
     why: String,
 }
 
+impl Declined {
+    /// Whether it is what a server answers to a greeting of an era that it does not speak.
+    fn is_of_other_era(&self) -> bool {
+        let is_error = self.status == StatusCode::OK && self.code.is_some();
+        self.kind == ErrorKind::Protocol && (is_error || may_be_mismatch(self.status))
+    }
+}
+
 impl From<Declined> for Error {
     fn from(declined: Declined) -> Self {
         Self::unsent(declined.kind, declined.why)
@@ -169,6 +177,18 @@ impl Client {
         capabilities: Capabilities,
         context: &Context,
     ) -> Result<Greeted, Error> {
+        Self::open_unless(server, version, capabilities, context, |_| false).await
+    }
+
+    /// Works like [`Self::open`], but fails before `initialize` if an HTTP server rejects
+    /// `server/discover` as Legacy servers do, and `is_enough` says so of that status.
+    pub(super) async fn open_unless(
+        server: &Server,
+        version: Option<&'static str>,
+        capabilities: Capabilities,
+        context: &Context,
+        is_enough: impl Fn(StatusCode) -> bool,
+    ) -> Result<Greeted, Error> {
         let connection = Connection::open(server, context).await?;
         let legacy = version.unwrap_or(LEGACY[0]);
         let greet =
@@ -198,6 +218,11 @@ impl Client {
                     if !error.kind.is_of_protocol() && error.kind != ErrorKind::Timeout =>
                 {
                     return Err(error);
+                }
+                Either::Left(Ok(Err(declined)))
+                    if declined.is_of_other_era() && is_enough(declined.status) =>
+                {
+                    return Err(declined.into());
                 }
                 Either::Left(discovered) => (discovered, initializing.await?),
                 Either::Right(initialized) => match modern.await {
@@ -250,6 +275,31 @@ impl Client {
             rejects_modern,
             ..greeted
         })
+    }
+
+    /// Connects in this era alone. `None`: the server does not speak it. An error leaves that open.
+    pub(super) async fn open_in(
+        era: Era,
+        server: &Server,
+        context: &Context,
+    ) -> Result<Option<Greeted>, Error> {
+        let version = match era {
+            Era::Legacy => LEGACY[0],
+            Era::Modern => MODERN[0],
+        };
+        let client = Self::new(Connection::open(server, context).await?, version, server);
+        match client.greet(&Capabilities::default(), context).await {
+            Ok(Ok(greeted)) => Ok(Some(greeted)),
+            Ok(Err(declined))
+                if declined.kind.is_of_credentials()
+                    || matches!(declined.status.as_u16(), 429 | 502..=504) =>
+            {
+                Err(declined.into())
+            }
+            // Some servers hang up on what they do not know.
+            Err(error) if !error.kind.is_of_protocol() => Err(error),
+            Ok(Err(_)) | Err(_) => Ok(None),
+        }
     }
 
     async fn shake_hands(

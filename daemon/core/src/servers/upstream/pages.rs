@@ -1,13 +1,13 @@
 //! Follows the cursors of a list, also those of a server that ends it oddly.
 
 use crate::base::{
+    clock,
     hash::fingerprint,
     view::{Server, without_credentials},
 };
 use proto::{printable, scan::Object};
 use serde_json::{Value, json};
-use std::collections::HashSet;
-use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
+use std::{collections::HashSet, ops::Range};
 
 /// Most pages of a list.
 pub const PAGES_MAX: usize = 4_096;
@@ -106,10 +106,19 @@ impl Pages {
     }
 }
 
-/// An id for a request of the gateway in a client's session. Clients count from zero, and integers below 2^20 stay integers when
-/// they are tagged.
+/// The ids of the gateway's requests in a client's session. Clients count from zero, and integers
+/// below 2^20 stay integers when they are tagged.
+const OWN_IDS: Range<u32> = 1 << 19..1 << 20;
+
+/// An id for a request of the gateway in a client's session. Another node or the client may be
+/// using the same, so no server may be left to tell them apart: an HTTP server gets it with a tag
+/// then, and a command under a private id.
 pub fn own_id() -> u32 {
-    static NEXT: AtomicU32 = AtomicU32::new(0);
-    const FIRST: u32 = 1 << 19;
-    FIRST + NEXT.fetch_add(1, Relaxed) % FIRST
+    OWN_IDS.start + clock::request_id().0 as u32 % (OWN_IDS.end - OWN_IDS.start)
+}
+
+/// Whether [`own_id`] could have returned this id, JSON text.
+pub(super) fn may_be_own_id(id: &[u8]) -> bool {
+    let number = str::from_utf8(id).ok().and_then(|id| id.parse().ok());
+    number.is_some_and(|number: u32| OWN_IDS.contains(&number))
 }

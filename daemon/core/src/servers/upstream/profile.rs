@@ -42,6 +42,8 @@ pub struct Profile {
     pub watches: Watches,
     /// When it has last declined `server/discover` and accepted `initialize`.
     declined_discovery: Mutex<Option<Instant>>,
+    /// The gateway has greeted it. Until then, what was learned has an empty description.
+    is_described: AtomicBool,
     is_legacy: AtomicBool,
     is_modern: AtomicBool,
     is_modern_only: AtomicBool,
@@ -78,6 +80,7 @@ impl Profile {
 
     /// Lets the next Legacy client try `initialize` again after a while: the server may have declined it only for a fault.
     pub fn sweep(&self) {
+        self.watches.sweep();
         if lock(&self.declined)
             .take_if(|at| clock::since(*at) > DECLINED_LIFE)
             .is_some()
@@ -116,7 +119,10 @@ impl Profile {
     }
 
     pub fn learn(&self, greeted: &Greeted) {
-        self.watches.note(&greeted.description);
+        self.watches.note_greeting(greeted);
+        if greeted.client.era() == Era::Legacy {
+            self.watches.note_lack_of(Era::Modern);
+        }
         let (mut known, era) = (lock(&self.learned), greeted.client.era());
         self.is_legacy.store(era == Era::Legacy, Relaxed);
         self.is_modern.store(era == Era::Modern, Relaxed);
@@ -140,27 +146,63 @@ impl Profile {
             rejects_modern: greeted.rejects_modern,
         };
         *known = Some(learned.into());
+        self.is_described.store(true, Relaxed);
     }
 
-    /// Notes that a client's own `initialize` was accepted over HTTP+SSE.
+    /// What was learned, unless that lacks the server's description.
+    pub fn described(&self) -> Option<Arc<Learned>> {
+        self.learned().filter(|_| self.is_described())
+    }
+
+    fn is_described(&self) -> bool {
+        self.is_described.load(Relaxed)
+    }
+
+    /// Whether its era and its transport are known, and not only presumed.
+    pub(crate) fn is_known(&self) -> bool {
+        self.is_described() || self.is_sse()
+    }
+
+    /// Notes that a client's own `initialize` was answered over HTTP+SSE.
     pub fn learn_sse(&self) {
+        self.presume_legacy(true, None);
+    }
+
+    /// Returns `false` if the server has described itself, which says more.
+    fn presume_legacy(&self, is_sse: bool, rejects_modern: Option<StatusCode>) -> bool {
+        let mut known = lock(&self.learned);
+        if self.is_described() {
+            return false;
+        }
         self.is_legacy.store(true, Relaxed);
         let learned = Learned {
             era: Era::Legacy,
-            is_sse: true,
+            is_sse,
             description: Description::of(&serde_json::Value::Null),
-            rejects_modern: None,
+            rejects_modern,
         };
-        *lock(&self.learned) = Some(learned.into());
+        *known = Some(learned.into());
+        true
     }
 
-    /// Asks the server, on a connection that is closed afterwards.
+    /// Withdraws what a probe has presumed, since a Modern server may lack `server/discover`.
+    pub(crate) fn note_declined_session(&self) {
+        let is_presumed = |learned: &mut Arc<Learned>| !learned.is_sse && !self.is_described();
+        if lock(&self.learned).take_if(is_presumed).is_some() {
+            self.is_legacy.store(false, Relaxed);
+        }
+    }
+
+    /// Asks the server, on a connection that is closed afterwards. An unknown server that rejects
+    /// `server/discover` is presumed to be Legacy instead. It may have only one session to give, so
+    /// the caller's own finds out the rest.
     pub async fn probe(&self, server: &Server, context: &Context) {
         let mut probed = self.probed.lock().await;
         if probed.is_some_and(|at| clock::since(at) < PROBE_PAUSE) {
             return;
         }
-        match Client::open(server, None, Capabilities::default(), context).await {
+        let presume = |status| !self.is_sse() && self.presume_legacy(false, Some(status));
+        match Client::open_unless(server, None, Capabilities::default(), context, presume).await {
             Ok(greeted) => {
                 self.learn(&greeted);
                 greeted.client.close(context).await;

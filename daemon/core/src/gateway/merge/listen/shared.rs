@@ -10,7 +10,13 @@ use crate::{
         reply::{body::messages, stream::BridgeChanges},
         request::{record::Recorder, scan},
     },
-    servers::{catalog::ListKind, upstream::messages::Messages},
+    servers::{
+        catalog::ListKind,
+        upstream::{
+            bridge::{Bridge, HANDED_OVER},
+            messages::Messages,
+        },
+    },
 };
 use bytes::Bytes;
 use http::Method;
@@ -22,15 +28,26 @@ use proto::{
     scan::Object,
 };
 use serde_json::json;
-use std::ops::ControlFlow;
+use std::sync::Arc;
 use tokio::time::sleep;
 
 /// What a `subscriptions/listen` has led to.
 enum Source {
     /// A bridge on this node, of which no resource is wanted.
-    Bridge(BridgeChanges),
+    Bridge(Arc<Bridge>, BridgeChanges),
     /// The reply of a Modern server or of another node, or one that is also about resources.
     Reply(Box<Messages>),
+}
+
+/// Why the gateway has stopped hearing a server.
+#[derive(PartialEq)]
+enum SourceEnd {
+    /// The server may change its lists before it is heard again.
+    Interrupted,
+    /// Another session has taken the connection, and the next one will have the same lists.
+    HandedOver,
+    /// The server has no subscriptions.
+    Unsupported,
 }
 
 impl Subscription {
@@ -45,8 +62,8 @@ impl Subscription {
         let mut has_gap = false;
         while Members::may(binding, LISTEN) {
             let began = clock::tokio_instant();
-            match &mut apart(|| self.request(members, &binding.server.name)).await {
-                Some(Source::Bridge(changes)) => {
+            let end = match &mut apart(|| self.request(members, &binding.server.name)).await {
+                Some(Source::Bridge(bridge, changes)) => {
                     drop(starting.take());
                     if has_gap {
                         apart(|| self.all_changed()).await;
@@ -54,17 +71,22 @@ impl Subscription {
                     while let Some(method) = changes.next(&members.worker.shared).await {
                         apart(|| self.pass_change(members, binding, method)).await;
                     }
-                }
-                Some(Source::Reply(reply)) => {
-                    let passing = self.pass_reply(members, binding, reply, has_gap, starting);
-                    if Box::pin(passing).await.is_break() {
-                        return;
+                    if bridge.is_handed_over() {
+                        SourceEnd::HandedOver
+                    } else {
+                        SourceEnd::Interrupted
                     }
                 }
-                None => {}
+                Some(Source::Reply(reply)) => {
+                    Box::pin(self.pass_reply(members, binding, reply, has_gap, starting)).await
+                }
+                None => SourceEnd::Interrupted,
+            };
+            if end == SourceEnd::Unsupported {
+                return;
             }
-            has_gap = true;
-            if clock::since(began) > PAUSES[1] {
+            has_gap = end == SourceEnd::Interrupted;
+            if !has_gap || clock::since(began) > PAUSES[1] {
                 pause = PAUSES[0];
             }
             sleep(pause).await;
@@ -94,7 +116,7 @@ impl Subscription {
             Ok(NextStep::Forward(admitted)) if !wants_resources => match admitted.bridge() {
                 Some(bridge) if bridge.client.era() == Era::Legacy => {
                     let changes = BridgeChanges::open(&bridge, admitted.begin(recorder)).await;
-                    return changes.map(Source::Bridge);
+                    return changes.map(|changes| Source::Bridge(bridge, changes));
                 }
                 Some(_) | None => Ok(NextStep::Forward(admitted)),
             },
@@ -105,7 +127,6 @@ impl Subscription {
         Some(Source::Reply(messages(reply, members.context).into()))
     }
 
-    /// Breaks if the server has no subscriptions.
     async fn pass_reply(
         &self,
         members: &Members<'_>,
@@ -113,7 +134,7 @@ impl Subscription {
         reply: &mut Messages,
         has_gap: bool,
         starting: &mut Starting<'_>,
-    ) -> ControlFlow<()> {
+    ) -> SourceEnd {
         while let Ok(Some(message)) = reply.next().await {
             drop(starting.take());
             let message = Object::read(&message).unwrap_or_default();
@@ -124,12 +145,17 @@ impl Subscription {
                 }
                 Some(method) => apart(|| self.pass_change(members, binding, method)).await,
                 None if message.child("error").get("code") == Some(b"-32601") => {
-                    return ControlFlow::Break(());
+                    return SourceEnd::Unsupported;
                 }
-                None => {}
+                None => {
+                    let result = message.child("result");
+                    if result.child("_meta").get(HANDED_OVER).is_some() {
+                        return SourceEnd::HandedOver;
+                    }
+                }
             }
         }
-        ControlFlow::Continue(())
+        SourceEnd::Interrupted
     }
 
     /// Tells the client that a list has changed, if it wants to hear of that one.

@@ -1,7 +1,7 @@
 //! One request on a shared connection, with the questions that the server asks before it responds.
 
 use super::{
-    Bridge, Requester, own_answer,
+    Bridge, Requester,
     replies::{INBOX_MAX, Replies, Response, read_ahead},
     responder::Responder,
 };
@@ -331,7 +331,7 @@ impl BridgedCall {
                         let answer = self.ask(message).await?;
                         Object::edited(&answer, |answer| answer.set("id", id))
                     }
-                    false => own_answer(&method, id),
+                    false => self.bridge.own_answer(&method, id),
                 };
                 let told = self.bridge.client.tell(&answer, &self.context).await;
                 told.map_err(|error| Error::broken(error.detail))?;

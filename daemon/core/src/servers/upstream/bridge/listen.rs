@@ -1,11 +1,12 @@
 //! `subscriptions/listen` on a shared connection. A session's GET stream is the same, without the subscription's own messages.
 
 use super::{
-    Bridge, CHANGES_MAX, RESOURCE_UPDATED, Requester, replies::Replies, responder::Responder,
+    Bridge, CHANGES_MAX, HANDED_OVER, RESOURCE_UPDATED, Requester, replies::Replies,
+    responder::Responder,
 };
 use crate::{
     base::{clock, heap::apart},
-    servers::upstream::{Context, Error, duplex::message::cancel},
+    servers::upstream::{Context, Error, duplex::message::cancel, pages::may_be_own_id},
 };
 use bytes::Bytes;
 use futures_util::FutureExt;
@@ -78,7 +79,7 @@ impl Listener {
         let wanted = params.child("notifications");
         let queue = || broadcast::Sender::new(CHANGES_MAX);
         let mut changes = self.bridge.changes.get_or_init(queue).subscribe();
-        let listening = self.bridge.listen(&self.context);
+        self.bridge.start_reader(&self.context);
         self.bridge.opened().await;
         let mut honoured = json!({});
         let mut methods = Vec::new();
@@ -116,7 +117,11 @@ impl Listener {
                 self.notify(&method, &change).await;
             }
         }
-        drop(listening);
+        if self.bridge.is_handed_over() && may_be_own_id(&self.responder.id) {
+            let result = json!({ "resultType": "complete", "_meta": { HANDED_OVER: true } });
+            let response = mcp::result(&self.responder.id, result.to_string());
+            self.responder.send(&response).await;
+        }
         apart(|| self.unsubscribe(&uris)).await;
     }
 

@@ -56,6 +56,10 @@ const CHANGE_BYTES_MAX: usize = 16 << 10;
 /// Most different descriptions that a thread compares a new one with.
 const DESCRIPTIONS_MAX: usize = 256;
 
+/// The key in `_meta` of the result with which a subscription of another node ends, if its bridge
+/// [was handed over](Bridge::is_handed_over).
+pub(crate) const HANDED_OVER: &str = "dev.tollgate/handedOver";
+
 const RESOURCE_UPDATED: &str = "notifications/resources/updated";
 
 /// Whom a request is from, and what it asks for.
@@ -89,6 +93,9 @@ pub struct Bridge {
 
     /// A client has asked it for more than lists, so the server may remember something of that client.
     has_served: AtomicBool,
+    /// The gateway has refused a question of the server, which a client might have answered.
+    has_refused: AtomicBool,
+    is_handed_over: AtomicBool,
     health: health::Health,
     /// The calls under way during which the server may ask something, by the id that it knows.
     calls: Mutex<HashMap<String, mpsc::Sender<Bytes>>>,
@@ -120,6 +127,8 @@ impl Bridge {
             is_common,
 
             has_served: AtomicBool::new(false),
+            has_refused: AtomicBool::new(false),
+            is_handed_over: AtomicBool::new(false),
             health: health::Health::default(),
             calls: Mutex::default(),
             changes: OnceLock::new(),
@@ -131,7 +140,7 @@ impl Bridge {
             retired: SetOnce::new(),
         });
         if bridge.client.connection.is_held() {
-            bridge.add_listener(context);
+            bridge.start_reader(context);
             bridge.opened().await;
         }
         bridge
@@ -180,9 +189,19 @@ impl Bridge {
                 .try_lock()
                 .is_ok_and(|all| all.is_empty());
         is_free.then(|| {
+            self.is_handed_over.store(true, Relaxed);
             self.end();
             self.client.connection.clone()
         })
+    }
+
+    /// Whether it has ended for that reason, which says nothing of the server's lists.
+    pub(crate) fn is_handed_over(&self) -> bool {
+        self.is_handed_over.load(Relaxed)
+    }
+
+    pub(crate) fn has_refused_question(&self) -> bool {
+        self.has_refused.load(Relaxed)
     }
 
     /// Ends the streams of its listeners, so that they move to its successor. Calls go on.
@@ -258,8 +277,19 @@ impl Bridge {
         if call.is_none_or(|call| call.try_send(message.clone()).is_err())
             && let Some(id) = read.get("id")
         {
-            let _ = self.client.tell(&own_answer(&method, id), context).await;
+            let answer = self.own_answer(&method, id);
+            let _ = self.client.tell(&answer, context).await;
         }
+    }
+
+    /// The answer to a request of the server that no client gets.
+    fn own_answer(&self, method: &str, id: &[u8]) -> Vec<u8> {
+        if method == "ping" {
+            return mcp::result(id, "{}");
+        }
+        self.has_refused.store(true, Relaxed);
+        let why = "No client can be asked: none has this capability, or it is not clear which call this belongs to";
+        mcp::error(Some(id), -32603, why, None)
     }
 }
 
@@ -267,15 +297,6 @@ impl Drop for Bridge {
     fn drop(&mut self) {
         self.end();
         self.list_changes.note_end_of_bridge(self.number);
-    }
-}
-
-/// The answer to a request of the server that no client gets.
-fn own_answer(method: &str, id: &[u8]) -> Vec<u8> {
-    let why = "No client can be asked: none has this capability, or it is not clear which call this belongs to";
-    match method {
-        "ping" => mcp::result(id, "{}"),
-        _ => mcp::error(Some(id), -32603, why, None),
     }
 }
 

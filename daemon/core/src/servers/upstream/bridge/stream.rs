@@ -1,13 +1,13 @@
-//! The server's own stream of a [`Bridge`], which is open only while somebody listens.
+//! The server's own stream of a [`Bridge`], which stays open from its first use until the end.
 //!
-//! The first [`Listening`] starts a task that reads the stream and opens it again when it ends,
-//! and the last one stops that task. Calls count as one listener, because their server may ask its
-//! questions there. The stream of a process or of HTTP+SSE costs nothing and is always read.
+//! The first [`Listening`] or call starts a task that reads the stream, and opens it again when the
+//! server ends it. The gateway never closes it early, because the server listens too: it may ping
+//! there, or take a closed stream for a client that has left. The stream of a process or of
+//! HTTP+SSE costs nothing, and is read from the start.
 
 use super::Bridge;
 use crate::{
     base::{clock, heap::apart, tasks::spawn_local},
-    lock,
     servers::upstream::{
         Context, Error, Reply,
         client::may_be_mismatch,
@@ -29,20 +29,18 @@ use std::{
 use tokio::{
     sync::watch,
     task::AbortHandle,
-    time::{Instant, sleep, sleep_until, timeout_at},
+    time::{Instant, sleep, timeout_at},
 };
 
 /// How long a listener waits for the server to accept the stream.
 const OPEN_WAIT: Duration = Duration::from_secs(1);
 /// The first and the longest pause before the stream is opened again.
 const PAUSES: [Duration; 2] = [Duration::from_millis(250), Duration::from_secs(30)];
-/// The stream outlasts a call by this time, so that a working agent does not open one for each.
-const LINGER: Duration = Duration::from_secs(30);
 
 /// Whether the gateway would hear of a change that a server announced now.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum StreamState {
-    /// Nobody listens.
+    /// Nobody has needed it yet, or its connection has ended.
     #[default]
     Closed,
     /// Listeners wait for the server, at most until this time.
@@ -64,10 +62,7 @@ pub(super) struct Status {
     stream: StreamState,
     /// The server has accepted a stream before, so a refusal does not mean that it has none.
     was_open: bool,
-    listeners: usize,
     reader: Option<AbortHandle>,
-    /// Set while calls count as a listener.
-    linger_until: Option<Instant>,
 }
 
 impl Status {
@@ -81,7 +76,7 @@ impl Status {
     }
 }
 
-/// Keeps the stream of a bridge open.
+/// Hears the announcements on the stream of a bridge.
 pub struct Listening {
     bridge: Arc<Bridge>,
     status: watch::Receiver<Status>,
@@ -106,23 +101,11 @@ impl Listening {
     }
 }
 
-impl Drop for Listening {
-    fn drop(&mut self) {
-        self.bridge.status.send_if_modified(|status| {
-            status.listeners -= 1;
-            if status.listeners == 0 {
-                status.close_stream();
-            }
-            status.listeners == 0
-        });
-    }
-}
-
 impl Bridge {
     /// Begins to open the stream, unless another listener has. [`Self::opened`] waits for that.
     pub fn listen(self: &Arc<Self>, context: &Context) -> Listening {
         let seen = self.status.borrow().announced;
-        self.add_listener(context);
+        self.start_reader(context);
         Listening {
             bridge: self.clone(),
             status: self.status.subscribe(),
@@ -130,9 +113,8 @@ impl Bridge {
         }
     }
 
-    pub(super) fn add_listener(self: &Arc<Self>, context: &Context) {
-        self.update_quietly(|status| {
-            status.listeners += 1;
+    pub(super) fn start_reader(self: &Arc<Self>, context: &Context) {
+        self.status.send_if_modified(|status| {
             if status.stream == StreamState::Closed && !status.has_ended {
                 let mut context = context.clone();
                 // A stream for all grants must not be counted against the one that came first.
@@ -141,6 +123,8 @@ impl Bridge {
                 status.reader = Some(reader.abort_handle());
                 status.stream = StreamState::Opening(clock::tokio_instant() + OPEN_WAIT);
             }
+            // No listener waits for this change.
+            false
         });
     }
 
@@ -154,20 +138,18 @@ impl Bridge {
         let _ = timeout_at(until, settled).await;
     }
 
-    /// Has the stream open from now until a while after the last call.
+    /// Has the stream open before a call, during which the server may ask something there.
     pub async fn listen_for_call(self: &Arc<Self>, context: &Context) {
-        if self.client.connection.is_held() || self.client.era() == Era::Modern {
+        if self.client.era() == Era::Modern {
             return;
         }
-        let mut is_first = false;
-        self.update_quietly(|status| {
-            let until = clock::tokio_instant() + LINGER;
-            is_first = status.linger_until.replace(until).is_none();
-        });
-        if is_first {
-            spawn_local(linger(self.listen(context)));
-        }
+        self.start_reader(context);
         self.opened().await;
+    }
+
+    /// Whether the server has been asked for its stream.
+    pub(crate) fn has_requested_stream(&self) -> bool {
+        self.status.borrow().reader.is_some()
     }
 
     pub fn stream_state(&self) -> StreamState {
@@ -178,15 +160,7 @@ impl Bridge {
         }
     }
 
-    /// Changes a part of the status that no listener waits for.
-    fn update_quietly(&self, update: impl FnOnce(&mut Status)) {
-        self.status.send_if_modified(|status| {
-            update(status);
-            false
-        });
-    }
-
-    /// Does nothing in a reader that another thread has just stopped, which may have a successor.
+    /// Does nothing in a reader that another thread has just stopped.
     fn report(&self, stream: StreamState) {
         self.status.send_if_modified(|status| {
             let is_reader = status.reader.as_ref().map(AbortHandle::id) == tokio::task::try_id();
@@ -252,28 +226,6 @@ impl Bridge {
             }
         }
         Ok(messages)
-    }
-}
-
-/// Listens for the calls of a bridge, until none is under way and none has begun lately.
-async fn linger(listening: Listening) {
-    let bridge = &listening.bridge;
-    loop {
-        let Some(until) = bridge.status.borrow().linger_until else {
-            return;
-        };
-        sleep_until(until).await;
-        let has_calls = !lock(&bridge.calls).is_empty();
-        let mut is_over = false;
-        bridge.update_quietly(|status| {
-            if status.linger_until == Some(until) {
-                status.linger_until = has_calls.then(|| until + LINGER);
-                is_over = !has_calls;
-            }
-        });
-        if is_over {
-            return;
-        }
     }
 }
 

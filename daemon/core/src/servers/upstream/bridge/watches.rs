@@ -3,22 +3,28 @@
 //! A server may allow one stream for a session, and that belongs to the session's client. So a
 //! [`Watch`] has a session of its own, which makes no calls. A node has one for each account of a
 //! server, from the first request that needs it until none has for a while.
+//!
+//! A server of both eras may announce its changes in only one of them, whichever its callers
+//! speak. So each era has its [`EraWatches`], and a list counts only while both would be heard.
 
 use super::{Bridge, StreamState};
 use crate::{
     base::{clock, heap::apart, tasks::spawn_local, view::Server},
-    servers::upstream::{Context, Profile, client::Client},
+    servers::upstream::{
+        Context, Profile,
+        client::{Client, Greeted},
+    },
 };
 use dashmap::DashMap;
 use foldhash::fast::RandomState;
 use proto::{
-    mcp::{Capabilities, Description, Era, LEGACY, bridge::LIST_CHANGES},
+    mcp::{Description, Era, bridge::LIST_CHANGES},
     scan::Object,
 };
 use std::{
     sync::{
         Arc, OnceLock, Weak,
-        atomic::{AtomicU8, Ordering::Relaxed},
+        atomic::{AtomicU8, AtomicU64, Ordering::Relaxed},
     },
     time::Duration,
 };
@@ -37,14 +43,24 @@ const SESSION_WAIT: Duration = Duration::from_secs(2);
 const CHECK_PAUSE: Duration = Duration::from_secs(30);
 /// A watch ends after so many checks without a request, when no list can judge a call any more.
 const IDLE_CHECKS_MAX: u8 = 10;
+/// For how long a server is taken to lack an era in which it has declined to be greeted.
+const LACK_LIFE_MS: u64 = 5 * 60_000;
 
 /// The watches of one server.
 #[derive(Default)]
 pub struct Watches {
-    /// Set once the server has greeted a caller.
+    legacy: EraWatches,
+    modern: EraWatches,
+}
+
+#[derive(Default)]
+struct EraWatches {
+    /// Set once the server has greeted somebody in this era.
     greeted: OnceLock<()>,
-    /// Set before that if it has declared `listChanged`, to whichever caller.
+    /// Set before that if it has declared `listChanged`, to whomever.
     announces_changes: OnceLock<()>,
+    /// When it has last declined a greeting, by the boot clock. Zero: it has not lately.
+    declined_ms: AtomicU64,
     /// Set once the server has dropped an agent's session for that of a watch.
     forbidden: OnceLock<()>,
     by_account: DashMap<Box<str>, Watch, RandomState>,
@@ -82,10 +98,34 @@ pub(super) fn announces_changes(server: &Description) -> bool {
     (LIST_CHANGES.iter()).any(|(list, ..)| server.capabilities[list]["listChanged"] == true)
 }
 
+/// The state of two streams, on either of which a change may be announced.
+fn joint_state(one: StreamState, other: StreamState) -> StreamState {
+    use StreamState::{Closed, Open, Unsupported};
+    match (one, other) {
+        (Unsupported, only) | (only, Unsupported) => only,
+        (Open { moment: first, .. }, Open { moment: second, .. }) if first > second => one,
+        (Closed, _) | (_, Closed) => Closed,
+        (Open { .. }, worse) | (worse, _) => worse,
+    }
+}
+
 impl Watches {
-    /// Notes what the server has declared, which may spare it a watch.
+    fn of(&self, era: Era) -> &EraWatches {
+        match era {
+            Era::Legacy => &self.legacy,
+            Era::Modern => &self.modern,
+        }
+    }
+
+    /// Notes what the server has declared in the Legacy era, which may spare it a watch.
     pub fn note(&self, server: &Description) {
-        self.note_declaration(announces_changes(server));
+        self.legacy.note_declaration(announces_changes(server));
+    }
+
+    /// Notes what the server has declared in either era.
+    pub(crate) fn note_greeting(&self, greeted: &Greeted) {
+        self.of(greeted.client.era())
+            .note_declaration(announces_changes(&greeted.description));
     }
 
     /// Notes what the server has declared in its response to a client's own `initialize`.
@@ -94,9 +134,78 @@ impl Watches {
         let result = response.child("result");
         let declared = result.child("capabilities");
         let announces = |list| declared.child(list).get("listChanged") == Some(b"true");
-        self.note_declaration(LIST_CHANGES.iter().any(|(list, ..)| announces(list)));
+        self.legacy
+            .note_declaration(LIST_CHANGES.iter().any(|(list, ..)| announces(list)));
     }
 
+    /// Notes that the server has declined to be greeted in this era.
+    pub(crate) fn note_lack_of(&self, era: Era) {
+        let now_ms = clock::boot_ms().max(1);
+        self.of(era).declined_ms.store(now_ms, Relaxed);
+    }
+
+    /// Lets the server be asked again for an era that it has lacked. It may have been upgraded.
+    pub(crate) fn sweep(&self) {
+        for watches in [&self.legacy, &self.modern] {
+            if watches.declined_ms.load(Relaxed) + LACK_LIFE_MS < clock::boot_ms() {
+                watches.declined_ms.store(0, Relaxed);
+            }
+        }
+    }
+
+    /// The state of the watches for this [`Server::scope`]. Asking keeps them from ending.
+    pub fn stream_state(&self, account: &str) -> StreamState {
+        self.stream_state_for(Era::Legacy, account)
+    }
+
+    /// The state of those watches that a caller of this era needs.
+    pub(crate) fn stream_state_for(&self, caller: Era, account: &str) -> StreamState {
+        let modern = self.modern.stream_state(account);
+        if self.needs_legacy(caller, modern) {
+            joint_state(self.legacy.stream_state(account), modern)
+        } else {
+            modern
+        }
+    }
+
+    /// A server may have few sessions, so a Modern caller causes one only if the server has
+    /// declared `listChanged` and has no subscription for it.
+    fn needs_legacy(&self, caller: Era, modern: StreamState) -> bool {
+        caller == Era::Legacy
+            || modern == StreamState::Unsupported && self.modern.announces_changes.get().is_some()
+    }
+
+    /// Stops the account's watch until its next check, and returns the session that is to be ended.
+    pub(crate) fn stop(&self, account: &str) -> Option<Client> {
+        self.legacy.by_account.get(account)?.stop()
+    }
+
+    pub(crate) fn stop_all(&self) -> Vec<Client> {
+        let watches = self.legacy.by_account.iter();
+        watches.filter_map(|watch| watch.stop()).collect()
+    }
+
+    /// Lets no request ask for a watch with a session again.
+    pub(crate) fn forbid(&self) {
+        let _ = self.legacy.forbidden.set(());
+    }
+
+    /// Whether the account's watch has only just begun, and its server has already dropped it.
+    pub(crate) async fn is_displaced(&self, account: &str, context: &Context) -> bool {
+        let new = self
+            .legacy
+            .by_account
+            .get(account)
+            .filter(|watch| clock::tokio_instant() < watch.awaited_until + SESSION_WAIT)
+            .and_then(|watch| watch.in_session().cloned());
+        let Some(bridge) = new else {
+            return false;
+        };
+        timeout(SESSION_WAIT, bridge.client.is_broken(context)).await == Ok(true)
+    }
+}
+
+impl EraWatches {
     fn note_declaration(&self, announces: bool) {
         if announces {
             let _ = self.announces_changes.set(());
@@ -104,10 +213,12 @@ impl Watches {
         let _ = self.greeted.set(());
     }
 
-    /// The state of the watch for this [`Server::scope`]. Asking keeps it from ending.
-    pub fn stream_state(&self, account: &str) -> StreamState {
-        let has_greeted = self.greeted.get().is_some();
-        if has_greeted && self.announces_changes.get().is_none() {
+    fn stream_state(&self, account: &str) -> StreamState {
+        let is_silent = match self.greeted.get() {
+            Some(()) => self.announces_changes.get().is_none(),
+            None => self.declined_ms.load(Relaxed) > 0,
+        };
+        if is_silent {
             return StreamState::Unsupported;
         }
         if self.forbidden.get().is_some() {
@@ -120,37 +231,8 @@ impl Watches {
         match watch.session.get() {
             None => StreamState::Opening(watch.awaited_until),
             Some(Some(bridge)) => bridge.stream_state(),
-            Some(None) if !has_greeted => StreamState::Unsupported,
             Some(None) => StreamState::Interrupted,
         }
-    }
-
-    /// Stops the account's watch until its next check, and returns the session that is to be ended.
-    pub(crate) fn stop(&self, account: &str) -> Option<Client> {
-        self.by_account.get(account)?.stop()
-    }
-
-    pub(crate) fn stop_all(&self) -> Vec<Client> {
-        self.by_account
-            .iter()
-            .filter_map(|watch| watch.stop())
-            .collect()
-    }
-
-    /// Lets no request ask for a watch again.
-    pub(crate) fn forbid(&self) {
-        let _ = self.forbidden.set(());
-    }
-
-    /// Whether the account's watch has only just begun, and its server has already dropped it.
-    pub(crate) async fn is_displaced(&self, account: &str, context: &Context) -> bool {
-        let new = (self.by_account.get(account))
-            .filter(|watch| clock::tokio_instant() < watch.awaited_until + SESSION_WAIT)
-            .and_then(|watch| watch.in_session().cloned());
-        let Some(bridge) = new else {
-            return false;
-        };
-        timeout(SESSION_WAIT, bridge.client.is_broken(context)).await == Ok(true)
     }
 
     /// Ends the account's watch if it is idle or has no stream, and returns whether it goes on.
@@ -173,11 +255,35 @@ impl Watches {
 }
 
 impl Profile {
-    /// Starts a watch for the account of this server unless it has one, and waits briefly for its
-    /// stream. `era` is the one that the server is known to speak.
-    pub async fn watch(self: &Arc<Self>, server: &Arc<Server>, era: Era, mut context: Context) {
+    /// Starts the watches for the account of this server unless it has them, and waits briefly for
+    /// their streams. `era` is the caller's.
+    pub async fn watch(self: &Arc<Self>, server: &Arc<Server>, era: Era, context: Context) {
+        let watch_in = |watched| self.watch_in([watched, era], server, context.clone());
+        if era == Era::Legacy {
+            tokio::join!(watch_in(Era::Legacy), watch_in(Era::Modern));
+            return;
+        }
+        watch_in(Era::Modern).await;
+        let modern = self.watches.modern.stream_state(server.scope());
+        if self.watches.needs_legacy(era, modern) {
+            watch_in(Era::Legacy).await;
+        }
+    }
+
+    /// `eras` are the one to listen in, and the caller's.
+    async fn watch_in(
+        self: &Arc<Self>,
+        eras: [Era; 2],
+        server: &Arc<Server>,
+        mut context: Context,
+    ) {
+        let watches = self.watches.of(eras[0]);
+        let state = watches.stream_state(server.scope());
+        if !matches!(state, StreamState::Closed | StreamState::Opening(_)) {
+            return;
+        }
         let (session, until) = {
-            let watches = &self.watches.by_account;
+            let watches = &watches.by_account;
             if watches.len() >= ACCOUNTS_MAX && !watches.contains_key(server.scope()) {
                 return;
             }
@@ -185,7 +291,7 @@ impl Profile {
                 let session = Arc::<WatchSession>::default();
                 context.share.take_if(|_| server.account().is_none());
                 let profile = Arc::downgrade(self);
-                spawn_local(run(profile, server.clone(), era, session.clone(), context));
+                spawn_local(run(profile, server.clone(), eras, session.clone(), context));
                 Watch {
                     session,
                     awaited_until: clock::tokio_instant() + SESSION_WAIT,
@@ -204,11 +310,11 @@ impl Profile {
 async fn run(
     profile: Weak<Profile>,
     server: Arc<Server>,
-    era: Era,
+    eras: [Era; 2],
     session: Arc<WatchSession>,
     context: Context,
 ) {
-    let mut bridge = apart(|| connect(&profile, &server, era, &context)).await;
+    let mut bridge = apart(|| connect(&profile, &server, eras, &context)).await;
     let _ = session.set(bridge.clone());
     if let Some(bridge) = &bridge {
         bridge.opened().await;
@@ -226,20 +332,27 @@ async fn run(
             return;
         }
         sleep(CHECK_PAUSE).await;
-        goes_on = (profile.upgrade()).is_some_and(|profile| profile.watches.check(server.scope()));
+        let check = |profile: Arc<Profile>| profile.watches.of(eras[0]).check(server.scope());
+        goes_on = profile.upgrade().is_some_and(check);
     }
 }
 
 async fn connect(
     profile: &Weak<Profile>,
     server: &Server,
-    era: Era,
+    [era, caller]: [Era; 2],
     context: &Context,
 ) -> Option<Arc<Bridge>> {
     let profile = profile.upgrade()?;
-    let version = (era == Era::Legacy).then_some(LEGACY[0]);
-    let greeted = match Client::open(server, version, Capabilities::default(), context).await {
-        Ok(greeted) => greeted,
+    let greeted = match Client::open_in(era, server, context).await {
+        Ok(Some(greeted)) => greeted,
+        Ok(None) => {
+            // A server that has given the caller a session lacks only room for another.
+            if era == Era::Modern || caller == Era::Modern {
+                profile.watches.note_lack_of(era);
+            }
+            return None;
+        }
         Err(error) => {
             tracing::debug!(
                 target: LOG,
@@ -250,10 +363,10 @@ async fn connect(
             return None;
         }
     };
-    profile.watches.note(&greeted.description);
+    profile.watches.note_greeting(&greeted);
     let bridge = Bridge::start(greeted, true, profile.list_changes.clone(), context).await;
     if bridge.announces_changes {
-        bridge.add_listener(context);
+        bridge.start_reader(context);
     }
     Some(bridge)
 }

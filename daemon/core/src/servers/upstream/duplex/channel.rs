@@ -6,7 +6,7 @@ use super::{
 };
 use crate::{
     base::{bounds::Bounds, clock},
-    servers::upstream::{Body, Call, Error, ErrorKind, Reply},
+    servers::upstream::{Body, Call, Error, ErrorKind, Reply, pages::may_be_own_id},
 };
 use bytes::Bytes;
 use http::StatusCode;
@@ -89,7 +89,8 @@ impl Channel {
     /// `SessionGone` once the session has ended; `Timeout` at the deadline (`notifications/cancelled` is written);
     /// `Protocol` when the session ends first, or its reply is refused by the scanner; `Overloaded` when `calls_server`
     /// requests are in flight; `DuplicateId` when one that is not cancelled has the same id, unless the server has only
-    /// one client. On an event stream the same errors break the body off.
+    /// one client or the id may be the gateway's own. On an event stream the same errors break the
+    /// body off.
     pub async fn post(&self, request: Call) -> CallResult {
         let deadline = request
             .deadline
@@ -137,13 +138,14 @@ impl Channel {
         };
         let line = Outgoing::new(&body, &self.router.memory);
         drop(body);
+        let may_repeat_id = self.has_one_client || may_be_own_id(&expects.id);
         let registered = self.router.register(
             &private,
             expects,
             life,
             line.clone(),
             self.in_flight_max,
-            self.has_one_client,
+            may_repeat_id,
         );
         match registered {
             Ok(answer) => {
