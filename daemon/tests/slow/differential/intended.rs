@@ -36,10 +36,12 @@ pub const EVERYWHERE: [(&str, Allowance); 8] = [
     ("A command of both eras", |_| {}),
 ];
 
-pub const AT_MCP: [(&str, Allowance); 5] = [
+pub const AT_MCP: [(&str, Allowance); 6] = [
     // The client adds the prefix, and the server must receive the name without it.
     ("Names", |_| {}),
     ("Lists", lists),
+    // Only `server_side` compares sessions.
+    ("Sessions", |_| {}),
     ("Ids of tasks", task_ids),
     ("Elicitations", elicitations),
     ("Ids of events and questions", opaque_ids),

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use std::{
     collections::HashMap,
     io::{BufRead, BufReader, Read, Write},
-    net::{Shutdown, TcpStream},
+    net::{Shutdown, SocketAddr, TcpStream},
     process::{Child, Command, Stdio},
     sync::mpsc::{Receiver, Sender, channel},
     thread,
@@ -92,6 +92,13 @@ impl Link {
             }
         });
         link
+    }
+
+    /// Sends the following requests to another node.
+    pub fn turn_to(&mut self, node: SocketAddr) {
+        if let Transport::Http(client) = &mut self.transport {
+            client.address = node;
+        }
     }
 
     /// Any other message than a request has been accepted when this returns.

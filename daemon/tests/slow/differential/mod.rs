@@ -2,6 +2,7 @@
 //!
 //! A seed gives a [`Case`]. A [`Visitor`] takes its steps at scripted servers, first directly and then by every [`Way`].
 //! The transcripts of each step must be equal, once the differences in [`intended`] are allowed for.
+//! [`server_side`] compares what a server sees of its sessions.
 //!
 //! `TOLLGATE_DIFFERENTIAL_SEEDS` is the number of seeds, and `TOLLGATE_DIFFERENTIAL_FIRST` the first of them.
 
@@ -11,6 +12,7 @@ mod client;
 mod intended;
 mod link;
 mod server;
+mod server_side;
 mod ways;
 mod wire;
 
@@ -21,6 +23,7 @@ use serde_json::{Value, json};
 use std::{
     collections::{BTreeMap, BTreeSet},
     fmt::Write as _,
+    ops::Range,
     sync::atomic::{AtomicU64, Ordering::Relaxed},
 };
 use ways::{Stage, Way};
@@ -38,11 +41,16 @@ struct Fault {
     details: String,
 }
 
-#[test]
-fn every_way_in_equals_a_direct_connection() {
+/// The seeds that the environment selects, or else the first `count`.
+fn seeds(count: u64) -> Range<u64> {
     let variable = |name| Some(std::env::var(name).ok()?.parse::<u64>().expect(name));
     let first = variable("TOLLGATE_DIFFERENTIAL_FIRST").unwrap_or(0);
-    let end = first + variable("TOLLGATE_DIFFERENTIAL_SEEDS").unwrap_or(SEEDS);
+    first..first + variable("TOLLGATE_DIFFERENTIAL_SEEDS").unwrap_or(count)
+}
+
+#[test]
+fn every_way_in_equals_a_direct_connection() {
+    let Range { start: first, end } = seeds(SEEDS);
     let next = AtomicU64::new(first);
     let work = || {
         let seeds = std::iter::repeat_with(|| next.fetch_add(1, Relaxed));

@@ -105,9 +105,7 @@ impl ScriptedServer {
 
     /// A command that joins its standard input and output to this server.
     pub fn command(&self) -> [String; 3] {
-        let port = self.address.port();
-        let script = format!("exec 3<>/dev/tcp/127.0.0.1/{port}; cat <&3 & cat >&3; kill %1");
-        ["bash".into(), "-c".into(), script]
+        command_to(self.address)
     }
 
     pub fn visit(&self) -> usize {
@@ -229,6 +227,13 @@ impl Drop for ScriptedServer {
     }
 }
 
+/// A command that joins its standard input and output to this address on loopback.
+pub fn command_to(address: SocketAddr) -> [String; 3] {
+    let port = address.port();
+    let script = format!("exec 3<>/dev/tcp/127.0.0.1/{port}; cat <&3 & cat >&3; kill %1");
+    ["bash".into(), "-c".into(), script]
+}
+
 pub fn is_request(message: &Value) -> bool {
     message["method"].is_string() && !message["id"].is_null()
 }
@@ -245,7 +250,7 @@ fn wrong_era(request: &Value) -> Value {
 }
 
 /// The verb, the headers by their names in lower case, and the body.
-fn read_request(reader: &mut impl BufRead) -> Option<(String, HashMap<String, String>, Value)> {
+pub fn read_request(reader: &mut impl BufRead) -> Option<(String, HashMap<String, String>, Value)> {
     let mut lines = reader.lines().map_while(Result::ok);
     let verb = lines.next()?.split(' ').next()?.to_owned();
     let header = |line: String| {
