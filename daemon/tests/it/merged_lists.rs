@@ -137,6 +137,24 @@ fn one_odd_tool_is_mended_or_named_and_the_others_stay() {
 }
 
 #[test]
+fn a_list_that_stands_in_for_a_failed_one_says_so() {
+    let has_listed = AtomicBool::new(false);
+    let server = played(true, move |asked| {
+        if has_listed.swap(true, Relaxed) {
+            asked.error(-32603);
+        } else {
+            asked.result(tools(["t"]));
+        }
+    });
+    let (gate, token) = gate(&json!({ "s": server.entry() }), "");
+    let list = || gate.client("", &token).modern("tools/list", json!({}));
+    assert!(missing(&list()).is_empty());
+    let later = list();
+    assert_eq!(names(&later), ["s_t"]);
+    assert_eq!(missing(&later), ["s: its list may be out of date: no"]);
+}
+
+#[test]
 fn more_servers_than_the_grant_has_calls_are_all_listed() {
     let server = played(true, |asked| asked.result(tools(["t"])));
     let servers = Value::from_iter((0..100).map(|n| (format!("s{n}"), server.entry())));

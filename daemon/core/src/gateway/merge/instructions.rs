@@ -82,7 +82,7 @@ async fn of_server(members: &Members<'_>, binding: &Binding) -> Option<Arc<Intro
     let server = &binding.server;
     let scope = account::scope(members.context, server);
     if *scope == *server.name
-        && let Some(learned) = shared.sessions.profile(server).learned()
+        && let Some(learned) = shared.sessions.profile(server).described()
     {
         if members.client.is_modern && learned.era == Era::Legacy {
             announce_client(members, binding).await;

@@ -131,10 +131,14 @@ impl<'a> Lists<'a> {
         };
         for (binding, fetched) in &self.0 {
             match (&fetched.listing, &fetched.failure) {
-                (Some(listing), _) => listing
-                    .flaws
-                    .iter()
-                    .for_each(|flaw| lacks(binding, flaw.clone())),
+                (Some(listing), failure) => {
+                    if let Some(why) = failure {
+                        lacks(binding, format!("its list may be out of date: {why}"));
+                    }
+                    for flaw in &listing.flaws {
+                        lacks(binding, flaw.clone());
+                    }
+                }
                 (None, Some(why)) => lacks(binding, why.to_string()),
                 (None, None) => lacks(binding, "it has not answered yet (bounds.list_wait)".into()),
             }

@@ -49,7 +49,7 @@ pub async fn are_declared(
 ) -> Result<bool, String> {
     let profile = members.worker.shared.sessions.profile(&binding.server);
     // A server's profile is renewed with its connections, of which a Modern server needs none.
-    let support = match profile.learned() {
+    let support = match profile.described() {
         Some(learned) if is_own || learned.era == Era::Legacy => {
             SkillSupport::of(&learned.description.capabilities)
         }
