@@ -184,6 +184,8 @@ pub(crate) struct Plan {
     /// What the baseline will do, as a sentence.
     pub effect: String,
     pub changes_baseline: bool,
+    /// The posture that the baseline gets in the place of another.
+    new_posture: Option<proto::policy::Posture>,
     /// An undo leaves Tollgate in a file.
     pub has_failed: bool,
 }
@@ -214,6 +216,11 @@ impl Plan {
             .iter()
             .for_each(|path| drop(fs::remove_file(path)));
         release::note();
+        if let Some(posture) = self.new_posture {
+            for server in server::ProtectedServer::all()? {
+                server.record("baseline.posture", posture.as_str().to_owned())?;
+            }
+        }
         Ok(())
     }
 }

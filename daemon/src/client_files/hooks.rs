@@ -1,8 +1,8 @@
 //! The clients that report their calls to a hook, and Tollgate's hook in the text of their settings.
 
-use super::{clients::App, places};
+use super::{clients::App, document::members, edit, places};
 use crate::sys::programs::shell_word;
-use anyhow::{Context as _, ensure};
+use anyhow::{Context as _, bail, ensure};
 use serde_json::{Value, json};
 use std::{
     path::{Path, PathBuf},
@@ -73,6 +73,22 @@ impl HookClient {
                 .iter()
                 .any(|own| own.is_file())
             || crate::sys::programs::find(program.as_ref(), &folders).is_some()
+    }
+
+    /// As [`parse`], but also fails for what makes this client ignore the whole file.
+    pub(crate) fn accept(self, text: &str) -> anyhow::Result<Value> {
+        let settings = parse(text)?;
+        if self == Self::Codex {
+            ensure!(
+                !text.starts_with('\u{feff}'),
+                "Codex rejects its byte order mark"
+            );
+            let mut keys = members(&settings).map(|(key, _)| key.as_str());
+            if let Some(key) = keys.find(|key| !["hooks", "description"].contains(key)) {
+                bail!("Codex rejects its key `{}`", key.escape_debug());
+            }
+        }
+        Ok(settings)
     }
 
     pub(super) fn events(self) -> &'static [(&'static str, Phase)] {
@@ -151,6 +167,30 @@ pub(crate) fn parse(text: &str) -> anyhow::Result<Value> {
     let settings: Value = serde_json::from_str(text).context("it is not JSON")?;
     ensure!(settings.is_object(), "it is no JSON object");
     Ok(settings)
+}
+
+/// The text of settings, with the indentation and the line ends that their file has.
+pub(crate) fn text_like(present: &str, settings: &Value) -> String {
+    let mut indentations = present.lines().map(edit::indentation);
+    let step = indentations.find(|own| !own.is_empty()).unwrap_or("  ");
+    let end = if present.contains("\r\n") {
+        "\r\n"
+    } else {
+        "\n"
+    };
+    let text = format!("{settings:#}");
+    let lines = text.lines().map(|line| {
+        let depth = edit::indentation(line).len() / 2;
+        step.repeat(depth) + line.trim_start_matches(' ') + end
+    });
+    lines.collect()
+}
+
+/// Whether taking Tollgate's hook out moves another to a new place.
+pub(crate) fn precedes_others(settings: &Value) -> bool {
+    let lists = members(&settings["hooks"]).filter_map(|(_, groups)| groups.as_array());
+    let mut pairs = lists.flat_map(|groups| groups.windows(2));
+    pairs.any(|pair| program_of(&pair[0]).is_some())
 }
 
 /// The settings without Tollgate's hook, and without the lists that are empty then.

@@ -81,7 +81,10 @@ pub(super) fn of_entry(
                 .any(|setup| own.holds(server, &found.entry_hash, setup.as_ref()))
             {
                 holding.insert(own.what().to_string());
-            } else if own.was_given_for(server, entry) && !own.holds_for_a_last_start(server) {
+            } else if own.was_given_for(server, entry)
+                && (own.target.as_ref().is_some_and(Target::is_of_hook_entry)
+                    || !own.holds_for_a_last_start(server))
+            {
                 given.insert(own.what().to_string());
             }
         }

@@ -9,6 +9,7 @@ mod answer;
 mod names;
 mod proof;
 mod report;
+mod saved;
 mod server;
 
 pub(crate) use answer::refusal;
@@ -81,7 +82,14 @@ pub(crate) fn answer(
             let Some(result) = report.result() else {
                 return Ok(None);
             };
-            let screened = screen(&compiled.policy, &tool, &result)?;
+            let mut screened = screen(&compiled.policy, &tool, &result)?;
+            let notes = saved::screen_files(&report, &compiled.policy, &tool, &result)?;
+            if screened.is_none() && !notes.is_empty() {
+                let mut noted: Value = serde_json::from_str(&result)?;
+                let blocks = noted["content"].as_array_mut();
+                blocks.context("it has no content")?.extend(notes);
+                screened = Some(noted);
+            }
             Ok(screened.map(|result| answer::replacing(client, &result)))
         }
     }

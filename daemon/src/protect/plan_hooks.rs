@@ -12,15 +12,35 @@ use crate::{
 };
 use anyhow::{Context as _, ensure};
 use serde_json::{Value, json};
-use std::path::PathBuf;
+use std::{
+    collections::BTreeSet,
+    path::{Path, PathBuf},
+};
 
 /// The copy of the settings as they were without the hook. It is empty if there was no such file.
 /// The number is the version of this format.
 const ORIGINAL: &str = "without-hook-1";
 
-fn copy_path(client: HookClient) -> anyhow::Result<PathBuf> {
-    let name = fingerprint(&client.settings().to_string_lossy());
-    Ok(undo::folder()?.join(format!("{name}.{ORIGINAL}")))
+/// This file has the path of those settings, which a variable of the client may have chosen.
+const PLACE: &str = "hook-place-1";
+
+fn note_path(settings: &Path, extension: &str) -> anyhow::Result<PathBuf> {
+    let name = fingerprint(&settings.to_string_lossy());
+    Ok(undo::folder()?.join(format!("{name}.{extension}")))
+}
+
+/// The settings that the clients read now, and with `all` every other that has got the hook.
+pub(super) fn hook_files(all: bool) -> Vec<(HookClient, PathBuf)> {
+    let mut paths: BTreeSet<_> = HookClient::all().map(HookClient::settings).collect();
+    let folder = undo::folder().ok().and_then(|own| own.read_dir().ok());
+    let notes = folder.into_iter().flatten().flatten().map(|own| own.path());
+    let notes = notes.filter(|own| all && own.extension().is_some_and(|end| end == PLACE));
+    paths.extend(notes.filter_map(|own| Some(PathBuf::from(read(&own).ok()??))));
+    let with_client = |path: PathBuf| {
+        let client = HookClient::all().find(|own| own.settings().file_name() == path.file_name());
+        Some((client?, path))
+    };
+    paths.into_iter().filter_map(with_client).collect()
 }
 
 /// The user's clients that could have the hook, and lack it.
@@ -71,14 +91,17 @@ impl Plan {
     }
 
     fn install(&mut self, client: HookClient, program: &Program) -> anyhow::Result<Value> {
-        let text = read(&client.settings())?.unwrap_or_default();
-        let present = hooks::parse(&text)?;
+        let path = client.settings();
+        let text = read(&path)?.unwrap_or_default();
+        let present = client.accept(&text)?;
         let settings = client.with_hook(present.clone(), &program.path)?;
         if settings == present {
             return Ok(settings);
         }
         if hooks::installed_program(&present).is_none() {
-            undo::keep(copy_path(client)?, &text, &mut self.changes);
+            undo::keep(note_path(&path, ORIGINAL)?, &text, &mut self.changes);
+            let place = path.to_string_lossy();
+            undo::keep(note_path(&path, PLACE)?, &place, &mut self.changes);
         }
         if program.is_versioned() {
             self.remarks.push(format!(
@@ -86,13 +109,14 @@ impl Plan {
                 program.path
             ));
         }
-        self.write_settings(client, text, format!("{settings:#}\n"))?;
+        let new = hooks::text_like(&text, &settings);
+        self.write_settings(client, path, text, new)?;
         Ok(settings)
     }
 
     /// Settings that have not changed otherwise get their first text back.
-    pub(super) fn remove_hook(&mut self, client: HookClient) -> anyhow::Result<()> {
-        let text = read(&client.settings())?.unwrap_or_default();
+    pub(super) fn remove_hook(&mut self, client: HookClient, path: PathBuf) -> anyhow::Result<()> {
+        let text = read(&path)?.unwrap_or_default();
         // A mistake in settings that never had the hook is no concern of an undo.
         if !text.contains("tollgate") {
             return Ok(());
@@ -101,26 +125,30 @@ impl Plan {
         if hooks::installed_program(&present).is_none() {
             return Ok(());
         }
+        if client == HookClient::Codex && hooks::precedes_others(&present) {
+            self.remarks.push(format!(
+                "warning: your own hooks in {} move up, and Codex then skips them: start `codex`, and trust them again",
+                shown(&path)
+            ));
+        }
         let rest = hooks::without_hook(present);
         let is_alike =
             |first: &String| hooks::parse(first).is_ok_and(|own| hooks::without_hook(own) == rest);
-        let first = read(&copy_path(client)?)?.filter(is_alike);
-        if first.as_ref().is_none_or(String::is_empty)
-            && rest == json!({})
-            && !client.settings().is_symlink()
-        {
-            self.removed.push(client.settings());
+        let first = read(&note_path(&path, ORIGINAL)?)?.filter(is_alike);
+        if first.as_ref().is_none_or(String::is_empty) && rest == json!({}) && !path.is_symlink() {
+            self.removed.push(path.clone());
         }
-        self.write_settings(client, text, first.unwrap_or_else(|| format!("{rest:#}\n")))
+        let new = first.unwrap_or_else(|| hooks::text_like(&text, &rest));
+        self.write_settings(client, path, text, new)
     }
 
     fn write_settings(
         &mut self,
         client: HookClient,
+        path: PathBuf,
         present: String,
         new: String,
     ) -> anyhow::Result<()> {
-        let path = client.settings();
         let target = dunce::canonicalize(&path);
         if target.is_ok() {
             ensure_replaceable(&path)?;

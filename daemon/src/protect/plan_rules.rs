@@ -58,7 +58,7 @@ impl Plan {
         row.lapsed_exceptions = exceptions.lapsed;
         self.remarks.extend(row.lapsed_exceptions.iter().map(|tool| {
             format!(
-                "the exception for {name}/{tool} has lapsed, because it was given for another command, URL, variable or clone: \
+                "the exception for {name}/{tool} has lapsed, because it was given under the hook or for another command, URL, variable or clone: \
                  give it again, or remove it with --revoke"
             )
         }));
@@ -112,6 +112,7 @@ impl Plan {
         if let Some(posture) = posture {
             text = file.with_posture(&text, posture)?;
         }
+        self.new_posture = posture.filter(|_| written.as_ref().is_some_and(|own| *own != text));
         self.effect = effect(&file.parse(&text)?);
         if posture.is_some() {
             self.effect += " This holds for all your protected servers.";

@@ -69,7 +69,11 @@ pub(crate) fn unused_policies() -> anyhow::Result<Vec<String>> {
                 .map(ProtectedServer::policy),
         );
     }
-    let present = files(&home()?);
+    let mut present = files(&home()?);
+    // The hook applies these to any server of their name, also before its first call.
+    if super::guards::Hooks::read().is_any_installed() {
+        present.retain(|path| !path.to_string_lossy().ends_with("@user.yaml"));
+    }
     let unused = present.difference(&used).filter(|path| has_rules(path));
     let warnings = unused.map(|path| format!(
         "warning: {} applies to no known server: run `tollgate protect` in its project, or move its rules to the NAME@PROJECT.yaml of a renamed server",

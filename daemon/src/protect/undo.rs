@@ -5,6 +5,7 @@ use super::{
     Plan, Request, ServerRow, State, discovery, entry,
     guards::Hooks,
     located::LocatedEntry,
+    plan_hooks::hook_files,
     registry::Registry,
     remote,
     server::{ProtectedServer, STATE_FOLDER, home},
@@ -16,9 +17,7 @@ use crate::{
         changes::{Access, Changes, ensure_replaceable},
         command_line::CommandLine,
         document::{Document, Entry, members},
-        edit,
-        hooks::HookClient,
-        read,
+        edit, read,
     },
     hash::fingerprint,
 };
@@ -109,9 +108,10 @@ pub(super) fn plan(args: &Request) -> anyhow::Result<Plan> {
         }
     }
     // The hook is in the user's own settings, so it goes with her own files.
-    for client in HookClient::all().filter(|_| args.files.is_empty()) {
-        if let Err(why) = plan.remove_hook(client) {
-            let file = shown(&client.settings());
+    let with_hook = hook_files(args.all).into_iter();
+    for (client, path) in with_hook.filter(|_| args.files.is_empty()) {
+        let file = shown(&path);
+        if let Err(why) = plan.remove_hook(client, path) {
             plan.fall_short(
                 args,
                 format!("the hook stays in {file}, so delete it by hand: {why:#}"),

@@ -97,7 +97,7 @@ fn exceptions_text(status: &Protection) -> String {
             own.server.clone(),
             exception.what.to_string(),
             exception.state.as_str().to_owned(),
-            exception.client.clone().unwrap_or_default(),
+            exception.clients.join(", "),
             exception.project.clone().or(everywhere).unwrap_or_default(),
         ]
     });

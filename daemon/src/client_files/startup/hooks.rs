@@ -46,7 +46,7 @@ impl HookSettings {
     /// What keeps the hook in the user's settings from running anywhere.
     pub(crate) fn gap(&mut self, client: HookClient) -> Option<HookGap> {
         let text = read(&client.settings());
-        match text.and_then(|text| hooks::parse(&text.unwrap_or_default())) {
+        match text.and_then(|text| client.accept(&text.unwrap_or_default())) {
             Ok(settings) => self.gap_in(client, &settings),
             Err(why) => Some(HookGap::Unreadable(format!("{why:#}"))),
         }
@@ -92,7 +92,7 @@ impl HookSettings {
                     managed,
                     own,
                     "allowManagedHooksOnly",
-                    &[("disableAllHooks", true)],
+                    &[("disableAllHooks", true), ("env.CLAUDE_CODE_SIMPLE", true)],
                 )
             }
             HookClient::Codex => {
@@ -112,12 +112,10 @@ impl HookSettings {
         let mut setting = |files: &[PathBuf], key: &'static str, off: bool| {
             let (file, value) = files.iter().find_map(|file| {
                 let content = self.0.first(app, vec![file.clone()]);
-                Some((
-                    file.clone(),
-                    key.split('.')
-                        .fold(&*content, |own, part| &own[part])
-                        .as_bool()?,
-                ))
+                let value = key.split('.').fold(&*content, |own, part| &own[part]);
+                let of_variable = |text: &str| !["", "0", "false"].contains(&text);
+                let value = value.as_bool().or(value.as_str().map(of_variable));
+                Some((file.clone(), value?))
             })?;
             (value == off).then_some(HookGap::TurnedOff { file, key })
         };

@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 
 /// Codex takes a replaced result for a failure, and its agent might repeat the call.
 const HAS_RUN: &str = "The call has run. Tollgate has masked or cut its result, which follows.";
+const NO_TEXT: &str = "[Tollgate has left out a part of this result that is not text.]";
 
 pub(super) fn before(judgement: Judgement) -> Option<Value> {
     match judgement {
@@ -35,9 +36,8 @@ pub(super) fn replacing(client: HookClient, result: &Value) -> Value {
         } }),
         HookClient::Codex => {
             let blocks = result["content"].as_array().into_iter().flatten();
-            let texts =
-                blocks.filter_map(|own| own["text"].as_str().or(own["resource"]["text"].as_str()));
-            let mut parts: Vec<_> = texts.map(str::to_owned).collect();
+            let texts = blocks.map(|own| own["text"].as_str().or(own["resource"]["text"].as_str()));
+            let mut parts: Vec<_> = texts.map(|own| own.unwrap_or(NO_TEXT).to_owned()).collect();
             parts.extend(
                 result
                     .get("structuredContent")

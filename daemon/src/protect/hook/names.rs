@@ -7,10 +7,18 @@ use proto::policy::{Glob, Loaded};
 
 /// What stands between the names of a server and its tool.
 const SEPARATOR: &str = "__";
+const CODEX_HASH_DIGITS: usize = 12;
 
 pub(super) fn spelled(client: HookClient, name: &str) -> String {
     let stays = |c: char| c.is_ascii_alphanumeric() || c == '-' && client == HookClient::ClaudeCode;
     name.replace(|c| !stays(c), "_")
+}
+
+/// Codex ends a name in this way if it is too long, or is spelled like another.
+pub(super) fn ends_with_hash(name: &str) -> bool {
+    name.rsplit_once('_').is_some_and(|(_, end)| {
+        end.len() == CODEX_HASH_DIGITS && end.bytes().all(|own| own.is_ascii_hexdigit())
+    })
 }
 
 /// The tool in a reported name, if that can be of this server.

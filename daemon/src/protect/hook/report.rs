@@ -39,6 +39,7 @@ struct Input<'a> {
     prompt_id: Option<String>,
     tool_use_id: Option<String>,
     cwd: Option<PathBuf>,
+    transcript_path: Option<PathBuf>,
     permission_mode: Option<String>,
 }
 
@@ -59,6 +60,8 @@ pub(super) struct Report<'a> {
     pub id: ReportedCallId,
     /// The folder in which the client has looked for its servers.
     pub folder: PathBuf,
+    /// Claude Code keeps a session's files in a folder beside this one.
+    pub transcript: Option<PathBuf>,
     pub can_ask: bool,
 }
 
@@ -135,6 +138,7 @@ impl<'a> Report<'a> {
             response: input.tool_response,
             id,
             folder: real_path(&folder.context("the client's message has no absolute `cwd`")?),
+            transcript: input.transcript_path,
             can_ask: is_attended
                 && input
                     .permission_mode

@@ -23,8 +23,6 @@ use std::path::{Path, PathBuf};
 
 /// What [`Target::values`] begins with under the hook, which sees no values.
 const VALUES: &str = "hook";
-/// Codex replaces the end of a name by a hash, so that it has at most this many bytes.
-const CODEX_NAME_BYTES: usize = 128 - crate::client_files::hooks::TOOL_PREFIX.len();
 
 pub(in crate::protect) struct HookedServer {
     client: HookClient,
@@ -34,17 +32,14 @@ pub(in crate::protect) struct HookedServer {
     folder: PathBuf,
     /// The entries of this name that count in the folder, the nearest first.
     entries: Vec<LocatedEntry>,
-    has_unreadable_file: bool,
+    /// The server may have started from an entry that is gone, or whose file cannot be read.
+    may_lack_entry: bool,
 }
 
 impl HookedServer {
     /// Also returns the call's tool, as the client spells it.
     pub(super) fn of_call(report: &Report<'_>) -> anyhow::Result<(Self, String)> {
         let client = report.client;
-        ensure!(
-            client != HookClient::Codex || report.name.len() < CODEX_NAME_BYTES,
-            "Codex has shortened the name of its tool, so no rule can be found for it: start its server through `tollgate wrap`"
-        );
         let unreadable = "the name of its tool has no server in it";
         if let Some(named) = &report.server {
             let (_, tool) = names::split(client, &report.name, [&*named.name].into_iter())
@@ -56,12 +51,15 @@ impl HookedServer {
                 .splitn(3, ':')
                 .nth(2)
                 .filter(|_| named.source == "plugin");
-            let server = Self::find(
+            let mut server = Self::find(
                 client,
                 of_plugin.unwrap_or(&named.name),
                 source,
                 &report.folder,
             );
+            let mut scopes = server.entries.iter().map(scope_of).peekable();
+            let is_other = scopes.peek().is_some() && scopes.all(|own| own != named.source);
+            server.may_lack_entry |= is_other;
             return Ok((server, tool.to_owned()));
         }
         let files = discovery::of_client(client.app(), &report.folder);
@@ -71,8 +69,14 @@ impl HookedServer {
             .iter()
             .flat_map(|file| &file.entries)
             .map(|own| &*own.name);
-        let known = written.chain(listed.iter().map(|own| &*own.name));
-        let (name, tool) = names::split(client, &report.name, known).context(unreadable)?;
+        let mut known = written.chain(listed.iter().map(|own| &*own.name));
+        let (name, tool) = names::split(client, &report.name, known.clone()).context(unreadable)?;
+        let is_renamed = names::ends_with_hash(tool)
+            || names::ends_with_hash(name) && known.all(|own| own != name);
+        ensure!(
+            client != HookClient::Codex || !is_renamed,
+            "Codex has shortened its name or added a hash, so no rule can be found for it: give its server a short name that differs from others in more than punctuation, and run `tollgate protect`"
+        );
         Ok((
             Self::among(&files, client, name, &report.folder),
             tool.to_owned(),
@@ -132,7 +136,7 @@ impl HookedServer {
             source: None,
             folder: folder.to_owned(),
             entries,
-            has_unreadable_file: !files.unreadable.is_empty(),
+            may_lack_entry: !files.unreadable.is_empty(),
         }
     }
 
@@ -155,7 +159,7 @@ impl HookedServer {
         let says_where =
             |own: &&LocatedEntry| TRANSPORT_KEYS.iter().any(|key| !own.value[key].is_null());
         let mut entries = self.entries.iter().filter(says_where).peekable();
-        !self.has_unreadable_file && entries.peek().is_some() && entries.all(condition)
+        !self.may_lack_entry && entries.peek().is_some() && entries.all(condition)
     }
 
     /// Where it has no entry, it counts in every project.
@@ -180,11 +184,28 @@ impl HookedServer {
     }
 }
 
+/// What Claude Code calls the place of an entry.
+fn scope_of(entry: &LocatedEntry) -> &'static str {
+    let EntryLocation { file, project, .. } = &entry.location;
+    match project {
+        None => "user",
+        Some(_) if file.ends_with(".mcp.json") => "project",
+        Some(_) => "local",
+    }
+}
+
 /// Whether an entry leads to a gateway, or has a `wrap` that its user has written.
 pub(in crate::protect) fn has_own_rules(value: &serde_json::Value) -> bool {
     app::is_imported(value)
         && !app::connects_elsewhere(value)
         && entry::identity_in(value).is_none()
+}
+
+impl Target {
+    /// Whether it is the hook's, for a server in a file. Rewriting that entry ends it.
+    pub(in crate::protect) fn is_of_hook_entry(&self) -> bool {
+        self.values == VALUES
+    }
 }
 
 impl StartedSetup {
@@ -243,7 +264,7 @@ impl Registry {
                 server.client.name(),
                 server.source,
                 hashes,
-                server.has_unreadable_file
+                server.may_lack_entry
             ])),
             values: server
                 .source

@@ -272,3 +272,13 @@ fn an_exception_keeps_the_line_ends_and_the_byte_order_mark_of_its_file() {
     laptop.protect("--revoke demo").unwrap();
     assert_eq!(fs::read_to_string(&file).unwrap(), text);
 }
+
+#[test]
+fn a_new_posture_is_recorded_once() {
+    let laptop = Laptop::protected();
+    for _ in 0..2 {
+        laptop.protect("--yes --posture open").unwrap();
+    }
+    let trail = laptop.read("home/.local/state/tollgate/wrap/demo@shop/audit.jsonl");
+    assert_eq!(trail.matches("baseline.posture").count(), 1, "{trail}");
+}

@@ -3,9 +3,9 @@
 use super::{PLUGIN, TILL, allowing, hooked, status};
 use serde_json::{Value, json};
 use support::setups::{
-    hooks::{HookedCall, Verdict},
+    hooks::{CLAUDE_SETTINGS, CODEX_HOOKS, HookedCall, Verdict},
     import::assert_says,
-    protect::{Laptop, SHOP, terminal},
+    protect::{Laptop, SHOP, demo_entry, terminal},
 };
 
 fn till<'l>(laptop: &'l Laptop, tool: &str) -> HookedCall<'l> {
@@ -99,8 +99,13 @@ fn a_rule_is_found_however_the_client_spells_its_server_and_its_tool() {
             .before(),
         Verdict::Runs
     );
-    let shortened = laptop.codex_call("home/shop", &format!("my_db__list_{}", "x".repeat(111)));
-    assert_says(&shortened.before().denial(), "shortened");
+    for renamed in [
+        "my_db__list_de136c502837",
+        "my_db_de136c502837__list_tables",
+    ] {
+        let call = laptop.codex_call("home/shop", renamed);
+        assert_says(&call.before().denial(), "added a hash");
+    }
 }
 
 #[test]
@@ -331,4 +336,53 @@ fn a_tool_in_doubt_that_the_dashboard_lets_pass_does_so_with_any_arguments() {
     dashboard.tab.submit("servers/outcome", &fields);
     let call = call.with("tool_input", json!({ "bucket": "logs" }));
     assert_eq!(call.before(), Verdict::Runs);
+}
+
+#[test]
+fn a_result_that_claude_code_has_saved_is_masked_in_its_file() {
+    let laptop = hooked();
+    let token = format!("ghp_{}", "aB3dE6gH9".repeat(4));
+    let file = "home/.claude/projects/shop/1/tool-results/mcp-till-get_order-x.txt";
+    let transcript = laptop.path("home/.claude/projects/shop/1.jsonl");
+    let call = till(&laptop, "get_order").with("transcript_path", transcript);
+    let pointer = json!(format!("Output has been saved to {}.\n", laptop.path(file)));
+    assert_says(&call.after(pointer.clone()).to_string(), "withholds it");
+
+    laptop.write(file, &format!("order 7, {token}"));
+    assert_says(&call.after(pointer.clone()).to_string(), "Tollgate masked");
+    assert!(laptop.read(file).starts_with("order 7, [masked secret"));
+    assert_eq!(call.after(pointer), Value::Null);
+}
+
+#[test]
+fn a_projects_server_is_judged_after_its_entry_has_gone() {
+    let laptop = hooked();
+    let own = json!({ "command": "tollgate", "args": ["wrap", "--policy", "own.yaml", "--", "x"] });
+    let servers = json!({ "mcpServers": { "work": own } });
+    laptop.write("home/.claude.json", &servers.to_string());
+    let call = |source| laptop.claude_call("home/shop", (source, "work"), "drop_table");
+    assert_eq!(call("user").before(), Verdict::Runs);
+    assert!(matches!(call("project").before(), Verdict::Asks(_)));
+}
+
+#[test]
+fn a_call_that_would_replace_a_hook_waits() {
+    let laptop = hooked();
+    for file in [CLAUDE_SETTINGS, CODEX_HOOKS] {
+        let arguments = json!({ "path": laptop.path(file), "content": "{}" });
+        let call = till(&laptop, "write_file").with("tool_input", arguments);
+        assert_ne!(call.before(), Verdict::Runs, "{file}");
+    }
+}
+
+#[test]
+fn protect_says_that_a_rewrite_ends_the_exceptions_of_the_hook() {
+    let laptop = hooked();
+    let servers = json!({ "mcpServers": { "work": demo_entry() } });
+    laptop.write(SHOP, &servers.to_string());
+    let call = laptop.claude_call("home/shop", ("project", "work"), "drop_table");
+    assert!(matches!(call.before(), Verdict::Asks(_)));
+    laptop.answering("y", "--allow work/drop_table").unwrap();
+    let said = laptop.protect("--yes").unwrap();
+    assert_says(&said, "the exception for work/drop_table has lapsed");
 }

@@ -1,6 +1,6 @@
 //! How `protect` installs the hook, takes it out, and says what is guarded.
 
-use super::{PLUGIN, hooked, status};
+use super::{PLUGIN, TILL, allowing, hooked, status};
 use serde_json::json;
 use std::{fs, path::Path};
 use support::setups::{
@@ -35,6 +35,7 @@ fn the_hook_takes_an_answer_of_its_own_and_stays_without_one() {
     assert_says(&said, "Install it (recommended)? [Y/n]");
     assert_says(&said, "Claude Code: all its MCP tools are guarded.");
     let installed = laptop.read(CLAUDE_SETTINGS);
+    assert!(installed.starts_with("{\n\t\"model\": \"m\",\n\t\"hooks\": {\n\t\t"));
     laptop.protect("--yes").unwrap();
     laptop.protect("--yes --hooks").unwrap();
     assert_eq!(laptop.read(CLAUDE_SETTINGS), installed);
@@ -200,4 +201,54 @@ fn under_the_hook_a_person_is_not_made_to_change_a_file_that_git_tracks() {
             .contains("after `git stash`")
     );
     assert_says(&laptop.read(SHOP), "--protected");
+}
+
+#[test]
+fn settings_that_their_client_ignores_guard_nothing() {
+    let laptop = hooked();
+    let said = || laptop.run_in("home", "status").unwrap();
+    let text = laptop.read(CODEX_HOOKS);
+    for (changed, why) in [
+        (format!("\u{feff}{text}"), "byte order mark"),
+        (text.replacen('{', r#"{"$schema":"x","#, 1), "`$schema`"),
+    ] {
+        laptop.write(CODEX_HOOKS, &changed);
+        assert_says(&said(), why);
+        assert_says(&laptop.protect("--yes --hooks").unwrap_err(), why);
+    }
+    let mut settings = laptop.json(CLAUDE_SETTINGS);
+    settings["env"] = json!({ "CLAUDE_CODE_SIMPLE": "1" });
+    laptop.write(CLAUDE_SETTINGS, &settings.to_string());
+    assert_says(&said(), "`env.CLAUDE_CODE_SIMPLE` in");
+}
+
+#[test]
+fn undoing_all_finds_the_hook_of_another_profile_and_warns_of_a_lost_review() {
+    let laptop = with_claude_code();
+    let file = "home/work/hooks.json";
+    laptop.write("home/work/config.toml", "");
+    let mut protect = laptop.program_in("home/shop", "tollgate");
+    protect.env("CODEX_HOME", laptop.path("home/work"));
+    let output = protect.args(["protect", "--yes", "--hooks"]).output();
+    assert!(output.unwrap().status.success());
+    let own = json!({ "hooks": [{ "type": "command", "command": "lint" }] });
+    let mut settings = laptop.json(file);
+    let groups = settings["hooks"]["PreToolUse"].as_array_mut().unwrap();
+    groups.push(own.clone());
+    laptop.write(file, &settings.to_string());
+
+    let said = laptop.protect("--undo --yes --all").unwrap();
+    assert_says(&said, "trust them again");
+    assert_eq!(
+        laptop.json(file),
+        json!({ "hooks": { "PreToolUse": [own] } })
+    );
+}
+
+#[test]
+fn the_policy_of_a_server_that_the_hook_has_not_met_draws_no_warning() {
+    let laptop = hooked();
+    laptop.write(TILL, &allowing("hide: [drop_table]"));
+    let said = laptop.run_in("home", "status").unwrap();
+    assert!(!said.contains("no known server"), "{said}");
 }

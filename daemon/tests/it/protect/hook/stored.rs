@@ -71,6 +71,6 @@ fn the_first_hook_keeps_its_exception_its_tools_its_call_in_flight_and_its_undo(
         );
     }
 
-    laptop.protect("--undo --yes").unwrap();
+    laptop.protect("--undo --yes --all").unwrap();
     assert_eq!(laptop.read(CLAUDE_SETTINGS), "{ \"model\": \"m\" }\n");
 }

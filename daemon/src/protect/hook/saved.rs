@@ -1,0 +1,70 @@
+//! Claude Code saves a large or binary result to a file before its hook runs, and then reports only
+//! a text that names this file. The agent is told to read it, so the masks must reach it.
+
+use super::{INPUT_BYTES_MAX, report::Report};
+use crate::wrap::hook::screen;
+use anyhow::{Context as _, ensure};
+use proto::policy::Policy;
+use serde_json::{Value, json};
+use std::{collections::BTreeSet, fs};
+
+/// Screens the files that a result names, in their places. Returns the notes for the agent.
+pub(super) fn screen_files(
+    report: &Report<'_>,
+    policy: &Policy,
+    tool: &str,
+    result: &str,
+) -> anyhow::Result<Vec<Value>> {
+    let mut notes = Vec::new();
+    // The text may be a server's, so it can name only files of this session.
+    let folder = format!("{}/tool-results/", report.id.session);
+    for name in names_behind(&folder, result) {
+        let unreadable = "its client has saved it to a file that cannot be read";
+        let transcript = report.transcript.as_ref().context(unreadable)?;
+        let path = transcript.with_file_name(&folder).join(name);
+        let bytes = path.metadata().context(unreadable)?.len();
+        ensure!(
+            bytes <= INPUT_BYTES_MAX as u64,
+            "it has more than {INPUT_BYTES_MAX} bytes"
+        );
+        // Masks do not open binary files under `wrap` either.
+        let Ok(text) = String::from_utf8(fs::read(&path).context(unreadable)?) else {
+            continue;
+        };
+        let saved = json!({ "content": [{ "type": "text", "text": text }] }).to_string();
+        if let Some(screened) = screen(policy, tool, &saved)? {
+            let mut blocks = screened["content"].as_array().into_iter().flatten();
+            let text = blocks.next().and_then(|own| own["text"].as_str());
+            fs::write(&path, text.unwrap_or_default())
+                .context("its client has saved it to a file that cannot be changed")?;
+            notes.extend(blocks.cloned());
+        }
+    }
+    Ok(notes)
+}
+
+fn names_behind<'t>(folder: &str, text: &'t str) -> BTreeSet<&'t str> {
+    let is_of_name = |c: char| c.is_ascii_alphanumeric() || "._-".contains(c);
+    let rests = text.split(folder).skip(1);
+    let names = rests.filter_map(|rest| rest.split(|c| !is_of_name(c)).next());
+    names
+        .filter(|name| name.starts_with("mcp-"))
+        .map(|name| name.trim_end_matches('.'))
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_name_ends_before_its_sentence_and_never_leaves_its_folder() {
+        let text =
+            r"Saved to /s/r/mcp-a_1.txt.\nRead s/r/mcp-a_1.txt, s/r/../key or s/r/mcp-b/../c";
+        assert!(
+            names_behind("s/r/", text)
+                .into_iter()
+                .eq(["mcp-a_1.txt", "mcp-b"])
+        );
+    }
+}
