@@ -59,12 +59,12 @@ fn each_clients_file_is_changed_once_and_restored_byte_for_byte() {
         let (before, entry, after) = match key {
             "mcp_servers" => (
                 "\u{feff}# für mich\r\nmodel  = 'x'\r\n\r\n[mcp_servers.a]\r\n".to_owned(),
-                "command = 'cat'\nenv_vars = ['KEY']\nexcluded = ['wipe']\n[mcp_servers.a.env]\nLOG = 'info'\n".to_owned(),
+                "command = 'cat'\nenv_vars = ['KEY']\ndisabled_tools = ['wipe']\n[mcp_servers.a.env]\nLOG = 'info'\n".to_owned(),
                 "\r\n[mcp_servers.old] # later\r\nsocket = 1\r\n",
             ),
             _ => (
                 format!("\u{feff}// für mich\r\n{{\"size\":1.50,\r\n\t\"{key}\": {{ \"a\" : "),
-                json!({ "command": "cat", "env": { "KEY": variable }, "excluded": ["wipe"] }).to_string(),
+                json!({ "command": "cat", "env": { "KEY": variable }, "disabledTools": ["wipe"] }).to_string(),
                 ", /* later */ \"old\": {\"disabled\":true,\"url\":\"https://x.example\"},}}",
             ),
         };

@@ -9,7 +9,7 @@ use std::sync::{
 use support::{
     dashboard::between,
     setups::{
-        protect::{Laptop, SHOP},
+        protect::{Laptop, SHOP, target_field},
         rules::{code, config, done},
     },
     *,
@@ -258,7 +258,14 @@ fn the_dashboard_of_protect_frees_one_named_tool_at_a_time() {
         [false, false, true]
     );
 
-    super::settled::press_settle(tab, "demo");
+    let page = tab.page("servers/show?name=demo");
+    let fields = [
+        ("name", "demo"),
+        target_field(&page),
+        ("tool", "click"),
+        ("outcome", "passes"),
+    ];
+    tab.submit("servers/outcome", &fields);
     assert!(!waits("click"));
     assert!(
         laptop

@@ -113,7 +113,7 @@ pub(super) fn settle(gate: &Gate) {
 }
 
 /// Presses the only button that settles on a server's page.
-pub(super) fn press_settle(tab: &Tab, server: &str) {
+fn press_settle(tab: &Tab, server: &str) {
     let path = format!("servers/show?name={server}");
     eventually("the tools are shown", || {
         tab.page(&path).contains("delete_note")

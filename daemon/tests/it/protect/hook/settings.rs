@@ -225,10 +225,10 @@ fn settings_that_their_client_ignores_guard_nothing() {
 #[test]
 fn undoing_all_finds_the_hook_of_another_profile_and_warns_of_a_lost_review() {
     let laptop = with_claude_code();
-    let file = "home/work/hooks.json";
-    laptop.write("home/work/config.toml", "");
+    let file = "home/job/hooks.json";
+    laptop.write("home/job/config.toml", "");
     let mut protect = laptop.program_in("home/shop", "tollgate");
-    protect.env("CODEX_HOME", laptop.path("home/work"));
+    protect.env("CODEX_HOME", laptop.path("home/job"));
     let output = protect.args(["protect", "--yes", "--hooks"]).output();
     assert!(output.unwrap().status.success());
     let own = json!({ "hooks": [{ "type": "command", "command": "lint" }] });
