@@ -15,6 +15,7 @@ from fastmcp import Client, FastMCP, Skill
 from fastmcp.client.transports import StdioTransport
 from fastmcp.skills import SkillsClientExtension
 from fastmcp.skills.provider import SkillCatalogProvider
+from mcp import MCPError
 
 TEXTS = {"refunds": "Fill in the form.", "payroll": "Pay everybody.", "cards": "Pay with 4" + "1" * 15}
 
@@ -36,7 +37,7 @@ async def load(target: dict) -> dict:
         for name in TEXTS:
             try:
                 seen[name] = sorted((await client.read_skill(f"skill://{name}/SKILL.md")).files)
-            except Exception as error:
+            except (MCPError, ValueError) as error:
                 seen[name] = str(error)
         return seen
 

@@ -49,6 +49,7 @@ fn a_server_that_hangs_or_fails_changes_nothing_for_the_others() {
     assert_eq!(names(&whole), [vec!["a_echo".to_owned()], first].concat());
     for round in 0..100 {
         is_up.store(round % 2 == 1, Relaxed);
-        assert_eq!(list().text(), whole.text());
+        let [now, first] = [&list(), &whole].map(|own| own.message()["result"]["tools"].take());
+        assert_eq!(now, first);
     }
 }

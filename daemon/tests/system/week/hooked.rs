@@ -234,14 +234,13 @@ impl Week {
             _ => "denied",
         };
 
+        let recorded = arguments.to_string();
         let count = |verb: &str| {
             let all = self.machine.recorded_calls();
             let of_tool = all
                 .iter()
                 .filter(|own| own["verb"] == verb && own["tool"] == tool);
-            of_tool
-                .filter(|own| own["arguments"] == arguments.to_string())
-                .count()
+            of_tool.filter(|own| own["arguments"] == recorded).count()
         };
         support::eventually(&what, || count("stdio") == usize::from(reply.is_some()));
         let judge = match (count("hook"), wrap.is_some()) {
