@@ -1,15 +1,16 @@
 //! Resources of commands at `/mcp`, and skills on every way.
 
-use crate::installed::fastmcp_skills;
-use serde_json::json;
+use crate::installed::{fastmcp_skills, output};
+use serde_json::{Value, json};
+use std::process::Stdio;
 use support::{
-    Gate,
+    Gate, REAL_PATIENCE,
     calls::{askable, command},
-    eventually, free_port, new_token,
+    free_port, new_token,
     piped::Piped,
     played::played,
     setups::{merged_lists::gate, rules::policy},
-    tollgate_binary,
+    tollgate_binary, within,
 };
 
 #[test]
@@ -60,7 +61,7 @@ fn a_resource_is_read_from_the_server_that_lists_it_or_has_linked_to_it() {
 fn fastmcp_loads_a_skill_and_cannot_list_one_that_the_policy_denies() {
     let port = free_port();
     let _server = Piped::start(fastmcp_skills().args(["serve", &port.to_string()]));
-    eventually("FastMCP listens", || {
+    within(REAL_PATIENCE, "FastMCP listens", || {
         std::net::TcpStream::connect(("127.0.0.1", port)).is_ok()
     });
     let url = format!("http://127.0.0.1:{port}/mcp");
@@ -94,11 +95,16 @@ fn fastmcp_loads_a_skill_and_cannot_list_one_that_the_policy_denies() {
     ]);
     let targets = [at("/mcp/shop"), at("/mcp"), json!({ "command": wrap })];
 
-    let mut client = Piped::start(fastmcp_skills().arg("load").env("HOME", gate.dir.path()));
-    client.send(json!(targets));
-    drop(client.child.stdin.take());
-    for target in targets {
-        let seen = client.receive();
+    let list = gate.path("targets.json");
+    std::fs::write(&list, json!(targets).to_string()).unwrap();
+    let mut client = fastmcp_skills();
+    client.arg("load").env("HOME", gate.dir.path());
+    client.stdin(std::fs::File::open(list).unwrap());
+    client.stdout(Stdio::piped()).stderr(Stdio::piped());
+    let (ok, lines, errors) = output(client.spawn().unwrap(), REAL_PATIENCE);
+    assert!(ok && lines.lines().count() == targets.len(), "{errors}");
+    for (target, line) in targets.iter().zip(lines.lines()) {
+        let seen: Value = serde_json::from_str(line).unwrap();
         assert_eq!(seen["listed"], json!(["cards", "refunds"]), "{target}");
         assert_eq!(seen["refunds"], json!(["SKILL.md", "forms/a.md"]), "{seen}");
         assert!(seen["payroll"].is_string(), "{seen}");
