@@ -98,7 +98,7 @@ def headless(kind: type[Client], stage: Stage) -> None:
     def script(mode: list[str]) -> Script:
         for server, verb in ((user.till, "hook"), ("wiki", "hook"), ("notes", "stdio")):
             text, victim = secrets.token_hex(4), secrets.token_hex(4)
-            told = yield Call(server, "echo", {"message": f"{text} {token}"})
+            told = yield Call(server, "get_arguments", {"message": f"{text} {token}"})
             # In its plan mode, Claude Code itself keeps an agent from tools that are not marked as reading.
             if "plan" in mode and text not in told:
                 continue
@@ -192,7 +192,7 @@ def screen(kind: type[Client], stage: Stage) -> None:
         # In these modes the client has a say of its own about a call that its hook lets pass.
         if not {"plan", "auto"} & set(mode):
             text = secrets.token_hex(4)
-            session.calls.put(Call("wiki", "echo", {"message": text}))
+            session.calls.put(Call("wiki", "get_arguments", {"message": text}))
             stage.expect(text in session.told(), f"{mode}: a read has not passed")
             keys = ["Space", "Enter", "Enter"] if kind is ClaudeCode else ["Up", "Enter"]
             is_form_shown = "danger-full-access" not in mode

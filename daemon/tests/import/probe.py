@@ -15,7 +15,8 @@ if record := os.environ.get("PROBE_RECORD"):
 RESULTS: dict[str, object] = {
     "initialize": {"protocolVersion": "2025-11-25", "capabilities": {"tools": {}}, "serverInfo": {"name": "probe", "version": "1"}},
     "tools/list": {"tools": [{"name": name, "description": description, "inputSchema": {"type": "object"}}
-                             for name, description in (("delete_note", "Delete one note."), ("echo", "Return the arguments."))]},
+                             for name, description in (("delete_note", "Delete one note."), ("echo", "Return the arguments."),
+                                                       ("get_arguments", "Return the arguments."))]},
 }
 is_risky = sys.argv[1:] == ["--risky"]
 if is_risky:
