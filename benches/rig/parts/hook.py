@@ -54,6 +54,10 @@ class _Home:
         self.report("PreToolUse")
         self.trail.write_bytes(self.trail.read_bytes() * (RECORDS if is_large else 1))
 
+    def records(self) -> int:
+        """A week's trail is large enough to be rotated."""
+        return sum(file.read_bytes().count(b"\n") for file in self.trail.parent.glob("audit*.jsonl*"))
+
     def run(self, command: list[str], text: str = "") -> str:
         done = subprocess.run(command, input=text, cwd=self.project, env=self.variables, capture_output=True, text=True, check=False)
         if done.returncode:
@@ -74,13 +78,11 @@ class _Home:
 
 def _calls(bench: Bench, home: _Home) -> Sample:
     """Nothing is kept on a core here, as on a user's machine."""
-    known = home.trail.stat().st_size
+    known = home.records()
     result = [{"type": "text", "text": "The order has been shipped to its customer.\n" * 93}]
     with bench.unpinned():
         pairs = [(home.report("PreToolUse"), home.report("PostToolUse", tool_response=result)) for _ in range(CALLS)]
-    with home.trail.open("rb") as trail:
-        trail.seek(known)
-        if (records := len(trail.readlines())) != CALLS:
-            raise Failed(f"{CALLS} calls have made {records} records")
+    if (records := home.records() - known) != CALLS:
+        raise Failed(f"{CALLS} calls have made {records} records")
     return {"both_ms": stats.median([before + after for before, after in pairs]),
             "before_ms": stats.median([before for before, _ in pairs]), "after_ms": stats.median([after for _, after in pairs])}
