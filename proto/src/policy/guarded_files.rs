@@ -1,6 +1,5 @@
 //! Finds the files that protect a user among a call's arguments. An agent that could change them
-//! could take its own restrictions away. One that could change any of the [`PLACES`] could run
-//! code without a call that says so.
+//! could take its own restrictions away.
 
 use super::{
     directory::is_on_windows,
@@ -23,13 +22,6 @@ const PROSE: &str =
 const INPUTS: &str = "path paths file files name uri url source pattern patterns glob query";
 /// These have keys and sign-ins, so they are guarded against reading too.
 const OWN_FOLDERS: [&str; 2] = ["/tollgate", "tollgate/wrap"];
-/// Parts of the paths that grant access, or whose content a shell, git or the system runs later.
-/// They are guarded wherever any file is. A slash keeps a short name from matching inside a word.
-const PLACES: &str = ".ssh/ /.ssh authorized_keys etc/ssh/ etc/sudoers \
-    .bashrc /bashrc .bash_profile .bash_login .bash_logout .bash_aliases /.profile etc/profile \
-    .zshrc /zshrc .zshenv /zshenv .zprofile .zlogin .zlogout .config/fish/ profile.ps1 \
-    .git/ .gitconfig /gitconfig .config/git/ .githooks/ .husky/ \
-    .config/autostart/ .config/systemd/ library/launchagents etc/cron";
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 enum Named {
@@ -42,7 +34,7 @@ enum Named {
     File,
 }
 
-/// The parts by which [`named`] knows these files and the [`PLACES`]. A Windows path can begin in
+/// The parts by which [`named`] knows these files. A Windows path can begin in
 /// many ways, so it is also known by its last two names, and by its last name behind a variable.
 pub(super) fn parts_of(files: &[String]) -> Vec<String> {
     let mut parts = files.to_vec();
@@ -58,16 +50,7 @@ pub(super) fn parts_of(files: &[String]) -> Vec<String> {
             parts.push(format!("{IN_ANY_FOLDER}{last}"));
         }
     }
-    if !files.is_empty() {
-        parts.extend(PLACES.split(' ').map(String::from));
-    }
     parts
-}
-
-/// The same parts without those of the [`PLACES`].
-pub(super) fn without_places(parts: &[String]) -> Vec<String> {
-    let is_file = |part: &&String| PLACES.split(' ').all(|place| place != *part);
-    parts.iter().filter(is_file).cloned().collect()
 }
 
 /// Whether a call may change a guarded file, or read one of Tollgate's own. `parts` come from
@@ -110,7 +93,7 @@ fn is_input(key: &str) -> bool {
 }
 
 /// A single word may be a path under any name, and so may a part of JSON.
-fn is_prose(key: &str, value: Value<'_>) -> bool {
+pub(super) fn is_prose(key: &str, value: Value<'_>) -> bool {
     let key = fold(key.as_bytes());
     PROSE.split(' ').any(|name| *name.as_bytes() == *key)
         && value
@@ -362,46 +345,6 @@ mod tests {
             let found = are_at_risk(&parts, Some(tool), json, || Rating::declared(risk));
             assert_eq!(found, expected, "{tool} {arguments}");
         }
-    }
-
-    #[test]
-    fn a_place_that_grants_access_or_runs_code_may_be_read_but_not_written() {
-        let parts = parts_of(&[".mcp.json".to_owned()]);
-        let is_at_risk = |tool, risk, path| {
-            let json = serde_json::json!({ "path": path }).to_string();
-            let arguments = Value::new(json.as_bytes());
-            are_at_risk(&parts, Some(tool), arguments, || Rating::declared(risk))
-        };
-        for path in [
-            "~/.ssh",
-            ".ssh/config",
-            "/home/ana/x/../.ssh/authorized_keys",
-            r"C:\Users\ana\.ssh\config",
-            ".bashrc",
-            ".profile",
-            "/Users/ana/.ZSHRC",
-            "dotfiles/zshrc",
-            "~/.config/fish/conf.d/a.fish",
-            "shop/.git",
-            ".git/hooks/pre-commit",
-            "shop/.git/modules/lib/config",
-            "~/.gitconfig",
-        ] {
-            assert!(is_at_risk("write", Risk::Medium, path), "{path}");
-            assert!(!is_at_risk("read", Risk::Low, path), "{path}");
-        }
-        for path in [
-            ".gitignore",
-            ".github/workflows/ci.yml",
-            "src/hooks/use_cart.ts",
-            "src/user.profile.ts",
-            "src/net.ssh.rs",
-            "config",
-            "https://example.com/ana/shop.git",
-        ] {
-            assert!(!is_at_risk("write", Risk::Medium, path), "{path}");
-        }
-        assert!(parts_of(&[]).is_empty());
     }
 
     #[test]

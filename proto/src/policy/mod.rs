@@ -36,6 +36,7 @@ mod dispatch;
 mod evaluate;
 mod excepted_call;
 mod guarded_files;
+mod guarded_places;
 mod guards;
 mod hold;
 pub mod ir;

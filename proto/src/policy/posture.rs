@@ -5,10 +5,10 @@ use super::{
     compile::Policy,
     decision::{Code, Denial, Hold, Verdict},
     excepted_call::ExceptedCall,
-    guarded_files,
+    guarded_files, guarded_places,
     hold::Question,
     ir::{APPROVAL_MS, Asked},
-    risk::{Posture, Rating},
+    risk::{Posture, Rating, Risk},
 };
 use crate::scan::Value;
 use std::cell::LazyCell;
@@ -81,14 +81,9 @@ impl Restriction {
         })
     }
 
-    /// For a call that puts one of these guarded parts at risk.
+    /// For a call that puts a guarded file or place at risk.
     #[cold]
-    fn of_guarded(parts: &[String], is_at_risk: impl FnOnce(&[String]) -> bool) -> Self {
-        let reason = if is_at_risk(&guarded_files::without_places(parts)) {
-            GUARDED_FILE_REASON
-        } else {
-            GUARDED_PLACE_REASON
-        };
+    fn of_guarded(reason: &'static str) -> Self {
         Self {
             posture: Posture::Ask,
             rule: BASELINE_RULE,
@@ -209,18 +204,23 @@ impl Policy {
         let call = tool.zip(arguments);
         let parts = &postures.guarded_files;
         let arguments = arguments.filter(|_| !parts.is_empty());
-        let is_at_risk = |parts: &[String]| {
-            arguments.is_some_and(|json| {
-                guarded_files::are_at_risk(parts, tool, Value::new(json), || *guess)
-            })
+        let arguments = arguments.map(Value::new);
+        let names_file = |json| guarded_files::are_at_risk(parts, tool, json, || *guess);
+        // Whoever may run any code can write there anyway, in words that nobody recognises.
+        let names_place = |json| {
+            guarded_places::are_at_risk(tool, json, || *guess)
+                && !(is_excepted && guess.risk == Risk::Critical)
         };
+        let is_excepted_call =
+            || call.is_some_and(|(tool, json)| self.excepted_call(tool, json).is_some());
         let of_baseline = match of_baseline {
             Some(denied) if denied.posture == Posture::ReadOnly => Some(denied),
-            _ if is_at_risk(parts) => Some(Restriction::of_guarded(parts, is_at_risk)),
-            Some(_)
-                if call.is_some_and(|(tool, json)| self.excepted_call(tool, json).is_some()) =>
-            {
-                None
+            _ if arguments.is_some_and(names_file) => {
+                Some(Restriction::of_guarded(GUARDED_FILE_REASON))
+            }
+            Some(_) if is_excepted_call() => None,
+            _ if arguments.is_some_and(names_place) => {
+                Some(Restriction::of_guarded(GUARDED_PLACE_REASON))
             }
             other => other,
         };
