@@ -2,7 +2,11 @@
 //! Clients take these from variables, and differ in which ones they read and in what order.
 
 use super::clients::App;
-use crate::{config::environment, tls, view::ClientTls};
+use crate::{
+    config::environment,
+    tls,
+    view::{ClientTls, ProxyVariables},
+};
 use anyhow::{Context as _, ensure};
 use serde_json::{Map, Value, json};
 use std::path::{self, PathBuf};
@@ -87,6 +91,18 @@ fn may_be_https(url: &str) -> bool {
     !url.starts_with("http://")
 }
 
+fn is_exempt_from_proxy(url: &str) -> bool {
+    let exempt = setting("no_proxy")
+        .or(setting("NO_PROXY"))
+        .unwrap_or_default();
+    url::Url::parse(url).is_ok_and(|url| {
+        let place = url.host_str().zip(url.port_or_known_default());
+        place.is_some_and(|(host, port)| {
+            ProxyVariables::exempts(&exempt, host.trim_matches(['[', ']']), port)
+        })
+    })
+}
+
 /// Gives an imported server its client's certificate. An error says why the gateway would not
 /// connect as the client does.
 pub(crate) fn carry_over(app: App, server: &mut Map<String, Value>) -> anyhow::Result<()> {
@@ -95,11 +111,13 @@ pub(crate) fn carry_over(app: App, server: &mut Map<String, Value>) -> anyhow::R
     };
     let is_https = may_be_https(url);
     if server.contains_key("proxy")
+        && !is_exempt_from_proxy(url)
         && let Some((name, of_client)) = proxy(Some(app), is_https)
     {
         let own = proxy_order(None, is_https, false)[0];
         ensure!(
-            proxy(None, is_https).is_some_and(|(_, of_gateway)| of_gateway == of_client),
+            proxy(None, is_https).is_some_and(|(_, of_gateway)| of_gateway.trim_end_matches('/')
+                == of_client.trim_end_matches('/')),
             "its client takes its proxy from `{name}`, and the gateway would not: give `{own}` that value, for the \
              gateway too, and import again"
         );

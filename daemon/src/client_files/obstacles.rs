@@ -50,11 +50,12 @@ const CLIENTS_OWN_KEYS: &[&str] = &[
 /// Keys whose effect would be lost, so that a server would not work or would be less safe. A row
 /// that names a mediator holds only for that one.
 #[rustfmt::skip]
-const UNSUPPORTED: [(&[&str], Option<Mediator>, &str); 6] = [
+const UNSUPPORTED: [(&[&str], Option<Mediator>, &str); 7] = [
     (SIGN_IN_KEYS, Some(Mediator::Gateway), "add it to the configuration yourself, with `oauth: shared` or `oauth: person`"),
     (&["envFile"], Some(Mediator::Gateway), "put its variables under `env`"),
     (&["oidc"], None, "only the client can get its token, so put another under `headers`"),
-    (&["headersHelper", "http_headers_helper", "http_headers_helper_env_vars"], None, "put the headers under `headers`"),
+    (&["headersHelper"], None, "put the headers under `headers`"),
+    (&["http_headers_helper", "http_headers_helper_env_vars"], None, "put the headers under `http_headers`"),
     (&["sandboxEnabled"], None, "Tollgate cannot work in the client's sandbox, so put a sandbox into the command instead"),
     (&["remote", "environment_id", "experimental_environment"], None, "its command runs on another machine, so write `tollgate wrap` for that machine by hand"),
 ];
@@ -113,6 +114,12 @@ pub(crate) fn check_known_obstacles(
         "it belongs to a power, whose entries Kiro writes itself: move it among your own servers"
     );
     check_effects(app, value, mediator)?;
+    if let Some(name) = withheld::doubtful_variable(app, value) {
+        bail!(
+            "Claude Code may keep `{name}` from servers at a URL, and Tollgate would send it: if this server should get that \
+             credential, put it into a variable of another name"
+        );
+    }
     if let Some(name @ ("ws" | "websocket" | "sdk")) = app::declared_type(value) {
         bail!("Tollgate has no transport `{name}`: reach the server by HTTP or by a command");
     }
@@ -133,7 +140,9 @@ pub(crate) fn check_known_obstacles(
 pub(crate) fn check_effects(app: App, entry: &Value, mediator: Mediator) -> anyhow::Result<()> {
     for (keys, only_for, remedy) in UNSUPPORTED {
         if only_for.is_none_or(|only| only == mediator)
-            && let Some(key) = keys.iter().find(|key| is_set(&entry[**key]))
+            && let Some(key) = keys
+                .iter()
+                .find(|key| is_set(&entry[**key]) && entry[**key] != "local")
         {
             bail!("`{key}` is not supported: {remedy}");
         }

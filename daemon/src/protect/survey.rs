@@ -171,7 +171,10 @@ impl<'a> Survey<'a> {
         let why = obstacles::check_effects(app, judged, Mediator::Wrap).err()?;
         let first = first.filter(|_| ensure_replaceable(&file.path).is_ok());
         let remedy = if first.is_some() {
-            format!("{} puts its URL back", protect_command(&file.path))
+            format!(
+                "{} puts its URL back, after which only the hook applies its rules",
+                protect_command(&file.path)
+            )
         } else {
             "you must write its URL by hand".to_owned()
         };

@@ -242,11 +242,24 @@ fn an_earlier_rewrite_that_leaks_is_named_and_taken_back_with_or_without_its_cop
             fs::remove_dir_all(laptop.path("home/.local/state/tollgate/protect")).unwrap();
         }
         let status = run_with(&laptop, ("KEY", "k"), "status");
-        assert_says(&status, "puts its URL back: Claude Code keeps `NPM_TOKEN`");
+        assert_says(
+            &status,
+            "only the hook applies its rules: Claude Code keeps `NPM_TOKEN`",
+        );
         let row = &laptop.rows("home/shop", "--yes")[0];
         assert_eq!(row["state"], "not_protected");
         let entry = &laptop.json(SHOP)["mcpServers"]["docs"];
         assert_eq!(*entry, with_token("${NPM_TOKEN}"));
+    }
+}
+
+#[test]
+fn a_rewrite_keeps_its_rules_unless_its_credential_is_known_to_be_withheld() {
+    for name in ["ANTHROPIC_DOCS_TOKEN", "TWINE_DOCS"] {
+        let laptop = Laptop::of(SHOP, &json!({ "docs": with_token("${KEY}") }));
+        laptop.protect("--yes").unwrap();
+        laptop.write(SHOP, &laptop.read(SHOP).replace("KEY", name));
+        assert_eq!(laptop.rows("home/shop", "--yes")[0]["state"], "protected");
     }
 }
 
@@ -260,7 +273,10 @@ fn an_earlier_rewrite_that_keeps_codex_from_starting_is_named_and_taken_back() {
         &(laptop.read(CODEX) + "http_headers_helper = 'print'\n"),
     );
     let status = run_with(&laptop, ("KEY", "k"), "status");
-    assert_says(&status, "puts its URL back: `http_headers_helper`");
+    assert_says(
+        &status,
+        "only the hook applies its rules: `http_headers_helper`",
+    );
     laptop.protect("--yes").unwrap();
     let mended = format!("[mcp_servers.a]\nhttp_headers_helper = 'print'\nurl = \"{url}\"\n");
     assert_eq!(laptop.read(CODEX), mended);

@@ -26,16 +26,19 @@ impl ProxyVariables {
                 .trim_matches(['[', ']'])
                 .parse()
                 .is_ok_and(|address: IpAddr| address.is_loopback())
-            || self
-                .no_proxy
-                .split([',', ' '])
-                .any(|entry| covers(entry.trim(), to))
+            || Self::exempts(&self.no_proxy, &to.host, to.port)
+    }
+
+    /// Whether this value of NO_PROXY names a host.
+    pub fn exempts(no_proxy: &str, host: &str, port: u16) -> bool {
+        let mut entries = no_proxy.split([',', ' ']);
+        entries.any(|entry| covers(entry.trim(), host, port))
     }
 }
 
 /// Whether an entry of NO_PROXY covers a server: `*`, a network, or an address or a domain with an optional port.
-fn covers(entry: &str, to: &PoolKey) -> bool {
-    let address = to.host.parse::<IpAddr>().ok();
+fn covers(entry: &str, to_host: &str, to_port: u16) -> bool {
+    let address = to_host.parse::<IpAddr>().ok();
     if let Ok(network) = entry.parse::<IpNet>() {
         return address.is_some_and(|address| network.contains(&address));
     }
@@ -43,7 +46,7 @@ fn covers(entry: &str, to: &PoolKey) -> bool {
         .rsplit_once(':')
         .filter(|_| entry.parse::<IpAddr>().is_err())
     {
-        Some((host, port)) if port.parse() == Ok(to.port) => host,
+        Some((host, port)) if port.parse() == Ok(to_port) => host,
         _ => entry,
     };
     if host == "*" {
@@ -53,5 +56,5 @@ fn covers(entry: &str, to: &PoolKey) -> bool {
         return host.trim_matches(['[', ']']).parse().ok() == address;
     }
     let dotted = |name: &str| format!(".{}", name.trim_matches(['*', '.']).to_ascii_lowercase());
-    dotted(&to.host).ends_with(&dotted(host))
+    dotted(to_host).ends_with(&dotted(host))
 }
