@@ -229,6 +229,17 @@ fn a_listener_takes_the_only_session_although_the_server_still_counts_the_last_s
 }
 
 #[test]
+fn the_session_of_a_modern_client_has_its_stream_before_the_first_call() {
+    let server = Announcer::default();
+    let token = new_token();
+    let gate = server.gate(json!({}), "", &[&token]);
+    let client = agent(&gate, &token, false);
+    server.await_streams(1);
+    assert!(passes(&client));
+    assert_eq!(server.state().accepted, 1);
+}
+
+#[test]
 fn a_new_policy_leaves_the_stream_of_a_session_at_its_server_open() {
     let server = Announcer::default();
     let token = new_token();

@@ -105,6 +105,21 @@ impl Capabilities {
         }
     }
 
+    /// For a client of 2026-07-28, where `tasks` means nothing. It must not give that client
+    /// another connection than it has at a node of an earlier release.
+    pub fn without_tasks(mut self) -> Self {
+        let kept = self
+            .extensions
+            .as_deref()
+            .map(serde_json::from_str::<Map<_, _>>);
+        if let Some(Ok(mut kept)) = kept
+            && kept.shift_remove(CLIENT_TASKS).is_some()
+        {
+            self.extensions = (!kept.is_empty()).then(|| Value::Object(kept).to_string().into());
+        }
+        self
+    }
+
     /// Whether the client answers requests with this method.
     pub fn answers(&self, method: &str) -> bool {
         let needed = match method {
@@ -228,4 +243,21 @@ impl Description {
 /// The gateway's name and version, as a client and as a server.
 pub fn own_info() -> Value {
     json!({ "name": "tollgate", "version": env!("CARGO_PKG_VERSION") })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_modern_client_is_the_same_with_and_without_tasks() {
+        let of = |declared: &str| Capabilities {
+            bits: 0,
+            extensions: extensions(scan::Value::new(declared.as_bytes())),
+        };
+        assert_eq!(of(r#"{"tasks":{}}"#).without_tasks(), of("{}"));
+        let other = r#""extensions":{"example/a":{}}"#;
+        let both = of(&format!(r#"{{"tasks":{{}},{other}}}"#));
+        assert_eq!(both.without_tasks(), of(&format!("{{{other}}}")));
+    }
 }

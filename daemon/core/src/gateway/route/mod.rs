@@ -463,7 +463,10 @@ async fn find(
         && message.is_some_and(|message| message.method == "subscriptions/listen");
     access.is_for_modern_client = protocol.era == Era::Modern && context.lister == Lister::Modern;
     access.began_ns = Some(context.began_ns);
-    let capabilities = protocol.capabilities(message);
+    let mut capabilities = protocol.capabilities(message);
+    if access.is_for_modern_client {
+        capabilities = capabilities.without_tasks();
+    }
     let owner = protocol.owner(context, &capabilities);
     // At a server's own path, nothing would tell a session's slot that its call was not sent.
     access.calls_tool = message.is_some_and(|message| message.method == "tools/call")

@@ -314,9 +314,16 @@ impl<'a> Opener<'a> {
         let unrecorded = must_end.then(|| self.sessions.abandoned.guard(client));
         let link = if self.slot.is_shared {
             let is_common = self.slot.is_local;
-            ServerLink::Bridge(
-                Bridge::start(greeted, is_common, changes.clone(), &self.context).await,
-            )
+            // A server may ping or ask from the start. A session that only lists waits with its
+            // stream for the client that will take it over, and a Modern client takes over none.
+            let is_final = !self.access.is_listing
+                || self.access.is_for_modern_client && !self.access.server.state.needs_session();
+            let needs_stream = is_final && !is_common && client.has_state();
+            let bridge = Bridge::start(greeted, is_common, changes.clone(), &self.context).await;
+            if needs_stream {
+                bridge.listen_for_call(&self.context).await;
+            }
+            ServerLink::Bridge(bridge)
         } else {
             ServerLink::Direct(greeted.client.connection)
         };
