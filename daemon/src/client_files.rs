@@ -18,6 +18,7 @@ pub(crate) mod obstacles;
 pub(crate) mod origin;
 pub(crate) mod placeholders;
 mod places;
+pub(crate) mod probe;
 pub(crate) mod server;
 pub(crate) mod startup;
 mod withheld;

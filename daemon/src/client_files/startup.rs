@@ -14,7 +14,7 @@ mod others;
 mod reader;
 mod settings;
 
-pub(crate) use hooks::{HookGap, HookSettings, known_projects};
+pub(crate) use hooks::{HookGap, HookSettings, codex_trusts, known_projects};
 pub(crate) use launch::{DeclaredServer, EntryKey, OffReason, Provider};
 pub(crate) use reader::UnreadableFile;
 

@@ -96,10 +96,13 @@ impl WantedException<'_> {
             ),
         };
         let place = described(listed);
-        let reach = rules.setup.as_ref().map(reach).unwrap_or_default();
+        let start = rules.setup.as_ref().map(reach).unwrap_or_default();
         let clients = exception_reach(&target.clients_among(&server.targets()?));
+        let reach = target
+            .reach_under_hook()
+            .unwrap_or(format!("{start} {clients}"));
         Ok(ProposedException {
-            question: format!("{reach} {clients} {action}, at {name} ({place})?"),
+            question: format!("{reach} {action}, at {name} ({place})?"),
             any_code: self.any_code || second_step.is_some(),
             risk: second_step.map(|risk| risk.to_string()),
             effect,
@@ -118,9 +121,8 @@ impl WantedException<'_> {
         let mut arguments = Map::new();
         for pair in self.with {
             let (name, typed) = pair.split_once('=').context("write --with NAME=VALUE")?;
-            let json = serde_json::from_str(typed)
-                .ok()
-                .filter(|_| declared[name]["type"] != "string");
+            let json = serde_json::from_str::<Value>(typed).ok();
+            let json = json.filter(|own| !takes_only_text(&declared[name], own.is_null()));
             let earlier =
                 arguments.insert(name.to_owned(), json.unwrap_or_else(|| Value::from(typed)));
             ensure!(
@@ -203,16 +205,22 @@ fn server_and_part(named: &str, may_be_server: bool) -> anyhow::Result<(&str, Op
     Ok(parts.map_or((named, None), |(name, part)| (name, Some(part))))
 }
 
+/// Whether a schema has no other type than a string, besides a `null` that is not the value.
+fn takes_only_text(schema: &Value, is_null: bool) -> bool {
+    let choices = schema["anyOf"].as_array().into_iter().flatten();
+    let named = choices.chain([schema]).map(|own| &own["type"]);
+    let types = named.flat_map(|own| {
+        own.as_array()
+            .map_or(std::slice::from_ref(own), Vec::as_slice)
+    });
+    let mut types = types
+        .filter(|own| !own.is_null() && (is_null || *own != "null"))
+        .peekable();
+    types.peek().is_some() && types.all(|own| own == "string")
+}
+
 /// Values are stored only as a hash, so a person can tell them only by their start.
 fn reach(setup: &StartedSetup) -> String {
-    let client = &setup.client;
-    if setup.follows_only_name() {
-        return format!(
-            "Tollgate can read no entry of this server, so this holds for whatever server has its name in {client}."
-        );
-    } else if setup.is_of_hook() {
-        return format!("This holds in {client}, until an entry of this name changes.");
-    }
     let folder = setup.folder().map(shown).unwrap_or_default();
     let extent = if setup.is_outside {
         "only there"

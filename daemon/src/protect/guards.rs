@@ -1,6 +1,8 @@
 //! Says of each client how many of its MCP tools are guarded: all, those of some servers, or none.
 
-use super::{ServerRow, State, discovery::ClientFiles, hook::has_own_rules, shown};
+use super::{
+    ServerRow, State, discovery::ClientFiles, hook::has_own_rules, repository::Project, shown,
+};
 use crate::client_files::{
     clients::App,
     hooks::HookClient,
@@ -81,7 +83,12 @@ impl Hooks {
 
     fn gap_at(&self, client: HookClient, project: Option<&Path>) -> Option<HookGap> {
         let own = self.gap(client).cloned();
-        own.or_else(|| self.settings.borrow_mut().switch(client, project))
+        let main = project.map(|own| Project::at(own).folder_in_clone);
+        own.or_else(|| {
+            self.settings
+                .borrow_mut()
+                .switch(client, project, main.as_deref())
+        })
     }
 
     pub(super) fn is_active(&self, app: App, project: Option<&Path>) -> bool {
@@ -129,7 +136,14 @@ impl Hooks {
                 let wrapped = own
                     .iter()
                     .filter(|row| row.state == State::Protected && is_here(row));
-                let servers: BTreeSet<_> = wrapped.map(|row| row.title()).collect();
+                let mut servers: BTreeSet<_> = wrapped.map(|row| row.title()).collect();
+                let bare = own.iter().filter(|row| row.state == State::NotProtected);
+                // A project's entry takes the place of the user's.
+                for row in
+                    bare.filter(|row| project.and(row.project.as_ref()).is_some() && is_here(row))
+                {
+                    servers.remove(&row.title());
+                }
                 let guarded = if client.is_some() && gap.is_none() {
                     Guarded::All
                 } else if servers.is_empty() {
@@ -176,6 +190,12 @@ fn explained(client: HookClient, gap: &HookGap) -> String {
         HookGap::Unreadable(why) => {
             format!("it cannot read the hooks in {file}, so correct that: {why}")
         }
+        HookGap::Ignored => format!(
+            "it ignores {file} and the hook in it because of a mistake there: `claude doctor` names it"
+        ),
+        HookGap::ProgramTooOld(program) => format!(
+            "its hook starts {program}, which is too old, so its MCP calls are denied: run `tollgate protect`"
+        ),
         HookGap::Edited => format!("its hook in {file} was changed: run `tollgate protect`"),
         HookGap::ProgramGone(program) => {
             format!(

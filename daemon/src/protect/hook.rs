@@ -13,6 +13,7 @@ mod saved;
 mod server;
 
 pub(crate) use answer::refusal;
+pub(super) use names::within_plugin;
 pub(crate) use report::INPUT_BYTES_MAX;
 pub(super) use server::{HookedServer, has_own_rules};
 
@@ -20,6 +21,7 @@ use super::{
     registry::{Applicable, Registry},
     release,
     rules::CompiledRules,
+    wraps::rule_files::denying_all,
 };
 use crate::{
     audit::DirectoryTrail,
@@ -33,8 +35,10 @@ use crate::{
     },
 };
 use anyhow::Context as _;
+use proto::policy::Policy;
 use report::Report;
 use serde_json::{Map, Value, json};
+use server::EntryDoubt;
 use std::time::Duration;
 
 /// The name of the pins that have the tools which the hook has been told of.
@@ -58,21 +62,30 @@ pub(crate) fn answer(
         return Ok(None);
     }
     let mut rules = Registry::load()?.update(|registry| registry.note_hooked(&server));
-    let compiled = compile(&mut rules)?;
-    let tool = names::of_tool(client, &tool, &compiled.sources)?;
+    let prepared = compile(&mut rules)
+        .and_then(|compiled| Ok((names::of_tool(client, &tool, &compiled.sources)?, compiled)));
+    if prepared.is_err() && phase == Phase::Before {
+        // The agent is told the mistake itself. This only gives the denial its record.
+        let _ = denying_all("Its rules have a mistake").map(|policy| {
+            judge(
+                &report.call_of(&tool),
+                setup(&report, &rules, policy, hold)?,
+            )
+        });
+    }
+    let (tool, compiled) = prepared?;
     let state = rules.servers[0].state();
     match phase {
         Phase::Before => {
-            let call = ReportedCall {
-                id: report.id.clone(),
-                tool: &tool,
-                arguments: report.arguments,
-                definition: definition(&tool, report.arguments.get()),
-                can_ask: report.can_ask,
-            };
-            let judgement = judge(&call, setup(&report, &rules, compiled, hold)?)?;
+            let call = report.call_of(&tool);
+            let mut judgement = judge(&call, setup(&report, &rules, compiled.policy, hold)?)?;
             if matches!(judgement, Judgement::Deny(_)) {
                 let _ = report.id.end(&state);
+            }
+            if let Some(advice) = server.doubt.as_ref().and_then(EntryDoubt::advice)
+                && let Judgement::Ask(text) | Judgement::Deny(text) = &mut judgement
+            {
+                *text += &format!("\n{advice}");
             }
             Ok(answer::before(judgement))
         }
@@ -91,6 +104,18 @@ pub(crate) fn answer(
                 screened = Some(noted);
             }
             Ok(screened.map(|result| answer::replacing(client, &result)))
+        }
+    }
+}
+
+impl Report<'_> {
+    fn call_of<'c>(&'c self, tool: &'c str) -> ReportedCall<'c> {
+        ReportedCall {
+            id: self.id.clone(),
+            tool,
+            arguments: self.arguments,
+            definition: definition(tool, self.arguments.get()),
+            can_ask: self.can_ask,
         }
     }
 }
@@ -132,7 +157,7 @@ fn definition(tool: &str, arguments: &str) -> Value {
 fn setup(
     report: &Report<'_>,
     rules: &Applicable,
-    compiled: CompiledRules,
+    policy: Policy,
     hold: Duration,
 ) -> anyhow::Result<Setup> {
     let server = &rules.servers[0];
@@ -140,12 +165,12 @@ fn setup(
     let state = server.state();
     let client = report.client.name();
     let project = report.folder.display().to_string();
-    let mut trail = DirectoryTrail::open(&state, &server.name, &compiled.policy.limits)
+    let mut trail = DirectoryTrail::open(&state, &server.name, &policy.limits)
         .with_context(|| format!("it cannot be recorded in {}", state.display()))?;
     trail.verb = "hook";
     trail.origin = Some((client.to_owned(), project.clone()));
     Ok(Setup {
-        policy: compiled.policy,
+        policy,
         extra_methods: Some(Vec::new()),
         trail: Some(trail),
         hold,

@@ -5,6 +5,7 @@
 
 use super::{
     first_format,
+    hook::within_plugin,
     located::LocatedEntry,
     registry::Registry,
     repository::{Project, real_path},
@@ -104,7 +105,7 @@ impl NamedServer {
         meant.retain(|(nearness, _)| Some(*nearness) == nearest);
         let entries = Vec::from_iter(meant.into_iter().filter_map(|(_, entry)| entry));
         if entries.is_empty()
-            && let Some(found) = Self::under_hook(name, &titled, &mut registry, &here)
+            && let Some(found) = Self::under_hook(name, &titled, &mut registry, files, &here)
         {
             return Ok(found);
         }
@@ -138,23 +139,35 @@ impl NamedServer {
         }
     }
 
-    /// The server of this name or title whose calls the hook judges here. Where several clients
-    /// have it, the newest target comes first.
+    /// The server of this name or title whose calls the hook judges here. The entries of `files`
+    /// are preferred, and the newest target comes first.
     fn under_hook(
         name: &str,
         titled: &[(String, ProtectedServer)],
         registry: &mut Registry,
+        files: &[Document],
         here: &Path,
     ) -> Option<Self> {
         let by_title = with_title(titled, name).filter(|own| own.name != name);
         let named = titled
             .iter()
             .map(|(_, own)| own)
-            .filter(|own| own.name == name);
+            .filter(|own| own.name == within_plugin(name).unwrap_or(name));
         let mut targets: Vec<_> = named
             .chain(by_title)
             .flat_map(|own| registry.hooked_targets(own))
             .collect();
+        if within_plugin(name).is_some() {
+            targets.retain(|own| own.listed.reported_name.as_deref() == Some(name));
+        }
+        let is_in_files = |own: &PresentTarget| {
+            files
+                .iter()
+                .any(|file| super::shown(&file.path) == own.listed.file)
+        };
+        if targets.iter().any(is_in_files) {
+            targets.retain(is_in_files);
+        }
         let in_clone = Project::at(here).folder_in_clone;
         let nearness = |target: &PresentTarget| {
             let project = target
@@ -181,13 +194,25 @@ impl NamedServer {
             .targets
             .first()
             .with_context(|| format!("`{name}` {NOT_PROTECTED}"))?;
-        // No file can be named for a plugin or a connector. The question says which client is meant.
+        let all = || {
+            let all: Vec<_> = self
+                .targets
+                .iter()
+                .map(|own| described(&own.listed))
+                .collect();
+            all.join("; ")
+        };
         if first
             .rules
             .setup
             .as_ref()
             .is_some_and(StartedSetup::is_of_hook)
         {
+            ensure!(
+                self.targets.len() == 1,
+                "`{name}` can mean several servers: name its file, write a plugin's as `plugin:PLUGIN:SERVER`, or choose it in `tollgate dashboard`. There are {}",
+                all()
+            );
             return Ok(first);
         }
         let mut certain = self
@@ -204,7 +229,7 @@ impl NamedServer {
             certain.all(agrees),
             "`{name}` has several entries: run this in its project, and name its file, as in `tollgate protect {option} {}`. There are {}",
             first.listed.file,
-            Vec::from_iter(self.targets.iter().map(|own| described(&own.listed))).join("; ")
+            all()
         );
         if let Some(folder) = started(first).and_then(|target| target.folder) {
             ensure!(

@@ -70,6 +70,7 @@ impl ProtectedServer {
             target: Some(chosen.listed.clone()),
             targets: targets.iter().map(|own| own.listed.clone()).collect(),
             exception_clients: chosen.clients_among(targets),
+            reach_under_hook: chosen.reach_under_hook(),
             ..self.outlook_under(chosen.rules.clone(), tools)?
         })
     }
@@ -96,6 +97,7 @@ impl ProtectedServer {
             target: None,
             targets: Vec::new(),
             exception_clients: Vec::new(),
+            reach_under_hook: None,
             tools: rules.as_judged(tools).iter().map(of_tool).collect(),
             exceptions: self.exceptions()?,
         })
@@ -188,6 +190,21 @@ impl PresentTarget {
             .filter(|own| own.rules.entry_hash == self.rules.entry_hash);
         let clients: BTreeSet<_> = alike.chain([self]).map(|own| &own.listed.client).collect();
         clients.into_iter().cloned().collect()
+    }
+
+    /// How far an exception reaches, if only the hook judges this target.
+    pub(super) fn reach_under_hook(&self) -> Option<String> {
+        let setup = self.rules.setup.as_ref().filter(|own| own.is_of_hook())?;
+        let client = &setup.client;
+        Some(if setup.follows_only_name() {
+            format!(
+                "Tollgate can read no entry of this server, so an exception holds for whatever server has its name in {client}."
+            )
+        } else {
+            format!(
+                "An exception holds only in {client}, until an entry of this name changes. It follows the entry as it is written, whatever its variables and its working directory are."
+            )
+        })
     }
 }
 

@@ -75,7 +75,7 @@ impl Plan {
         for client in HookClient::all().filter(is_used) {
             let is_broken = matches!(
                 all.gap(client),
-                Some(HookGap::Edited | HookGap::ProgramGone(_))
+                Some(HookGap::Edited | HookGap::ProgramGone(_) | HookGap::ProgramTooOld(_))
             );
             if request.installs_hooks || is_broken && request.files.is_empty() {
                 let settings = self.install(client, program);

@@ -23,6 +23,12 @@ fn files(home: &Path) -> BTreeSet<PathBuf> {
     visible.map(|file| file.path()).collect()
 }
 
+/// Clients spell a server's name in their own ways, and so do people.
+fn folded(label: &str) -> String {
+    let is_kept = |c: char| c.is_ascii_alphanumeric() || c == '@';
+    label.replace(|c| !is_kept(c), "_").to_lowercase()
+}
+
 /// Stand-ins for the files `NAME@PROJECT.yaml` that no `listed` server owns, and that restrict
 /// these `servers`. Such a file was written by hand, or has outlasted the list. It applies in its
 /// project if that is known, and else to every server of its name.
@@ -31,12 +37,12 @@ pub(super) fn unowned(
     listed: &[ProtectedServer],
 ) -> Vec<ProtectedServer> {
     let first = &servers[0];
-    let prefix = first.label_prefix();
+    let prefix = folded(&first.label_prefix());
     let stand_in = |path: PathBuf| {
         let name = path.file_name()?.to_str()?;
         let label = name
             .strip_suffix(".yaml")
-            .filter(|own| own.starts_with(&prefix))?;
+            .filter(|own| folded(own).starts_with(&prefix))?;
         let owns = |own: &ProtectedServer| {
             // Some file systems ignore case.
             own.label == label
@@ -69,14 +75,10 @@ pub(crate) fn unused_policies() -> anyhow::Result<Vec<String>> {
                 .map(ProtectedServer::policy),
         );
     }
-    let mut present = files(&home()?);
-    // The hook applies these to any server of their name, also before its first call.
-    if super::guards::Hooks::read().is_any_installed() {
-        present.retain(|path| !path.to_string_lossy().ends_with("@user.yaml"));
-    }
+    let present = files(&home()?);
     let unused = present.difference(&used).filter(|path| has_rules(path));
     let warnings = unused.map(|path| format!(
-        "warning: {} applies to no known server: run `tollgate protect` in its project, or move its rules to the NAME@PROJECT.yaml of a renamed server",
+        "warning: {} applies to no known server: check its name, run `tollgate protect` in its project, or move its rules to the NAME@PROJECT.yaml of a renamed server. The hook knows a server from its first call, and applies the file to that call too",
         shown(path)
     ));
     Ok(warnings.collect())

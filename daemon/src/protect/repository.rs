@@ -1,18 +1,22 @@
 //! Tells to which repository, and to which clone of it, a project belongs.
 
-use crate::{client_files::origin, clock, file};
+use crate::{
+    client_files::{
+        origin,
+        probe::{self, Failure},
+    },
+    file,
+};
 use serde::{Deserialize, Serialize};
 use std::{
     fs,
     path::{Path, PathBuf},
-    process::{Command, Stdio},
-    thread,
+    process::Command,
     time::Duration,
 };
 
 /// How long git may search a history. A client waits for its server meanwhile.
 const GIT_TIME: Duration = Duration::from_secs(3);
-const GIT_POLL: Duration = Duration::from_millis(1);
 
 #[derive(Clone, Debug)]
 pub(super) struct Project {
@@ -40,12 +44,6 @@ pub(super) struct RootSearch {
     head: String,
     /// `None`: the history is too long for [`GIT_TIME`].
     root: Option<String>,
-}
-
-/// Why git has given no answer.
-enum GitFailure {
-    Failed,
-    TooSlow,
 }
 
 impl Project {
@@ -123,8 +121,8 @@ impl RootSearch {
             // The history has joined the one that was searched before.
             Ok(root) if root.is_empty() => earlier?.root.clone(),
             Ok(root) => Some(root),
-            Err(GitFailure::TooSlow) => None,
-            Err(GitFailure::Failed) => return None,
+            Err(Failure::TooSlow) => None,
+            Err(Failure::Failed) => return None,
         };
         Some(Self { head, root })
     }
@@ -157,31 +155,13 @@ fn common_git_directory(top: &Path) -> PathBuf {
 }
 
 /// What `git rev-list` prints, which must be short.
-fn commits(git_directory: &Path, arguments: &[&str]) -> Result<String, GitFailure> {
-    let mut git = Command::new("git")
-        .args(["rev-list", "--ignore-missing"])
+fn commits(git_directory: &Path, arguments: &[&str]) -> Result<String, Failure> {
+    let mut git = Command::new("git");
+    git.args(["rev-list", "--ignore-missing"])
         .args(arguments)
         .arg("--")
         .env("GIT_DIR", git_directory)
         // A partial clone would fetch what it lacks, by a program that its configuration names.
-        .env("GIT_ALLOW_PROTOCOL", "")
-        .stdin(Stdio::null())
-        .stdout(Stdio::piped())
-        .stderr(Stdio::null())
-        .spawn()
-        .map_err(|_| GitFailure::Failed)?;
-    let began = clock::instant();
-    while git.try_wait().map_err(|_| GitFailure::Failed)?.is_none() {
-        if clock::since(began) > GIT_TIME {
-            let _ = git.kill().and_then(|()| git.wait());
-            return Err(GitFailure::TooSlow);
-        }
-        thread::sleep(GIT_POLL);
-    }
-    let output = git
-        .wait_with_output()
-        .ok()
-        .filter(|own| own.status.success());
-    let text = output.and_then(|own| String::from_utf8(own.stdout).ok());
-    Ok(text.ok_or(GitFailure::Failed)?.trim().to_owned())
+        .env("GIT_ALLOW_PROTOCOL", "");
+    probe::output(&mut git, GIT_TIME)
 }

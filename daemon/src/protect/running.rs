@@ -158,6 +158,12 @@ impl Processes {
         None
     }
 
+    /// When the client of this process has started, in seconds since 1970.
+    pub(super) fn start_of_own_client(&mut self) -> Option<u64> {
+        let client = self.client_of(std::process::id())?;
+        Some(self.0.process(Pid::from_u32(client))?.start_time())
+    }
+
     fn load(&mut self, id: Pid, parts: ProcessRefreshKind) -> Option<&sysinfo::Process> {
         self.0
             .refresh_processes_specifics(ProcessesToUpdate::Some(&[id]), true, parts);

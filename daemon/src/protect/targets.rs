@@ -21,7 +21,8 @@ pub(super) struct PresentTarget {
 
 /// Names a target for a person.
 pub(crate) fn described(target: &ListedTarget) -> String {
-    let mut text = format!("{}, {}", target.client, target.file);
+    let place = target.reported_name.as_ref().unwrap_or(&target.file);
+    let mut text = format!("{}, {place}", target.client);
     if let Some(project) = target
         .project
         .as_ref()
@@ -79,6 +80,7 @@ impl Registry {
                     project,
                     file: shown(&location.file),
                     is_outside,
+                    reported_name: None,
                 },
             }
         };
@@ -168,6 +170,7 @@ impl Registry {
                     project: location.project.as_deref().map(shown),
                     file: shown(&location.file),
                     is_outside: false,
+                    reported_name: setup.reported_name().map(str::to_owned),
                 },
             });
         }

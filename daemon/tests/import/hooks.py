@@ -85,6 +85,15 @@ class HookedUser(User):
         terminal.wait_for("the prompt", lambda screen: "Trust all" not in screen and "trusted_hash" in (self.home / ".codex/config.toml").read_text())
         terminal.tmux("kill-server")
 
+    def expect_mistakes_are_seen(self) -> None:
+        """Claude Code skips a wrong rule alone, but for a value of a wrong type the whole file."""
+        good = self.settings.read_text()
+        for mistake, is_guarded in (({"cleanupPeriodDays": "30"}, False), ({"permissions": {"allow": ["Bash((("]}}, True)):
+            write(self.settings, json.loads(good) | mistake)
+            said = self.tollgate("status")
+            self.stage.expect(("all its MCP tools are guarded" in said) == is_guarded, f"with {mistake}, status says: {said}")
+        write(self.settings, good)
+
     def expect_one_record(self, text: str, verb: str) -> None:
         lines = map(json.loads, self.tollgate("audit", "--wrap", "--json").splitlines())
         verbs = [line["verb"] for line in lines if text in line.get("arguments", "")]
@@ -127,6 +136,8 @@ def headless(kind: type[Client], stage: Stage) -> None:
         user.play(script(mode))
     user.play(approved())
     user.play(without_program())
+    if kind is ClaudeCode:
+        user.expect_mistakes_are_seen()
     user.tollgate("protect", "--undo", "--yes")
     now = user.settings.read_bytes() if user.settings.exists() else None
     stage.expect(now == user.original, f"after the undo, {user.settings.name} has {now!r}")

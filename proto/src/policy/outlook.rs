@@ -37,6 +37,8 @@ pub struct ServerOutlook {
     pub targets: Vec<ListedTarget>,
     /// The clients for which a new exception at this target would hold.
     pub exception_clients: Vec<String>,
+    /// How far such an exception reaches, if only the hook judges this target.
+    pub reach_under_hook: Option<String>,
     pub tools: Vec<ToolOutlook>,
     pub exceptions: Vec<ListedException>,
 }
@@ -53,6 +55,8 @@ pub struct ListedTarget {
     pub file: String,
     /// Its client has started it outside its project.
     pub is_outside: bool,
+    /// What its client calls it, if it is no entry of a file, as with a plugin's server.
+    pub reported_name: Option<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize)]

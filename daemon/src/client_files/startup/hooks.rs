@@ -11,7 +11,7 @@ use crate::{
         document::members,
         hooks::{self, HookClient},
         origin::{self, is_same, joined},
-        places, read,
+        places, probe, read,
     },
     hash::sha256,
 };
@@ -27,9 +27,13 @@ pub(crate) enum HookGap {
     Absent,
     /// The settings have this mistake, so the client ignores them.
     Unreadable(String),
+    /// The client finds a mistake in the settings that Tollgate cannot see, and ignores them.
+    Ignored,
     /// A part of it is missing, or is not as `protect` writes it.
     Edited,
     ProgramGone(String),
+    /// The program is of a release without the hook.
+    ProgramTooOld(String),
     /// Codex skips a hook until its user has trusted and enabled it.
     Unreviewed,
     TurnedOff {
@@ -60,6 +64,9 @@ impl HookSettings {
         if !Path::new(&program).is_file() {
             return Some(HookGap::ProgramGone(program));
         }
+        if !probe::has_hook_command(&program) {
+            return Some(HookGap::ProgramTooOld(program));
+        }
         let mut is_reviewed = true;
         for &(event, phase) in client.events() {
             let group = client.group(phase, &program);
@@ -68,11 +75,20 @@ impl HookSettings {
             };
             is_reviewed &= client != HookClient::Codex || self.is_reviewed(event, place, group);
         }
+        if client == HookClient::ClaudeCode && probe::claude_code_ignores(settings) {
+            return Some(HookGap::Ignored);
+        }
         (!is_reviewed).then_some(HookGap::Unreviewed)
     }
 
-    /// The setting that turns all hooks off in this project, or else outside any.
-    pub(crate) fn switch(&mut self, client: HookClient, project: Option<&Path>) -> Option<HookGap> {
+    /// The setting that turns all hooks off in a project, or else outside any. `main` is the same
+    /// project in the main worktree, whose personal settings Claude Code applies in the others too.
+    pub(crate) fn switch(
+        &mut self,
+        client: HookClient,
+        project: Option<&Path>,
+        main: Option<&Path>,
+    ) -> Option<HookGap> {
         let app = client.app();
         // In each list of files, the one that wins comes first.
         let (managed, own, lock, switches): (_, _, _, &[_]) = match client {
@@ -83,11 +99,10 @@ impl HookSettings {
                     "managed-settings.d/*.json",
                 ));
                 managed.reverse();
-                let names = [CLAUDE_LOCAL_SETTINGS, CLAUDE_SETTINGS];
-                let of_project = project
-                    .into_iter()
-                    .flat_map(|own| names.map(|name| joined(own, name)));
-                let own: Vec<_> = of_project.chain([client.settings()]).collect();
+                let personal = main.into_iter().chain(project);
+                let personal = personal.map(|own| joined(own, CLAUDE_LOCAL_SETTINGS));
+                let shared = project.map(|own| joined(own, CLAUDE_SETTINGS));
+                let own: Vec<_> = personal.chain(shared).chain([client.settings()]).collect();
                 (
                     managed,
                     own,
@@ -148,6 +163,18 @@ impl HookSettings {
                 && state["enabled"] != false
         })
     }
+}
+
+/// Whether Codex reads the file of a project, which its user may trust under any of these paths.
+pub(crate) fn codex_trusts(folders: &[&Path]) -> bool {
+    let config = HookClient::Codex.settings().with_file_name("config.toml");
+    let config = Reader::default().first(App::Codex, vec![config]);
+    let level = folders.iter().find_map(|folder| {
+        let mut projects = members(&config["projects"]);
+        let (_, project) = projects.find(|(path, _)| is_same(path.as_ref(), folder))?;
+        project["trust_level"].as_str()
+    });
+    level == Some("trusted")
 }
 
 /// The folders that the user's clients remember as projects, if they still exist.

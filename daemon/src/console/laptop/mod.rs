@@ -44,15 +44,16 @@ async fn outlook(
         .await
 }
 
-/// Which of a server's entries a change affects, if it has several.
+/// Which of a server's entries a change affects, where that is not plain.
 fn reach_of_changes(outlook: &ServerOutlook) -> Option<String> {
-    (outlook.targets.len() > 1).then(|| {
-        format!(
-            "Denying a tool, or undoing that, holds for all entries and clones. {} \
-             It lapses when that entry's values change.",
-            exception_reach(&outlook.exception_clients)
-        )
-    })
+    let of_entry = (outlook.targets.len() > 1).then(|| {
+        let clients = exception_reach(&outlook.exception_clients);
+        format!("{clients} It lapses when that entry's values change.")
+    });
+    let reach = outlook.reach_under_hook.clone().or(of_entry)?;
+    Some(format!(
+        "Denying a tool, or undoing that, holds for all entries and clones. {reach}"
+    ))
 }
 
 /// How many tools have each outcome.
@@ -81,6 +82,7 @@ fn client_in(client: &str, project: Option<&str>) -> Markup {
 fn target_name(target: &ListedTarget) -> Markup {
     html! {
         (client_in(&target.client, target.project.as_deref()))
+        @if let Some(name) = &target.reported_name { ", " (ui::text(name)) }
         @if target.is_outside { ", started outside it" }
     }
 }

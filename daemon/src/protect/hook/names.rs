@@ -14,6 +14,11 @@ pub(super) fn spelled(client: HookClient, name: &str) -> String {
     name.replace(|c| !stays(c), "_")
 }
 
+/// Claude Code calls a plugin's server `plugin:PLUGIN:SERVER`, and others know only the last part.
+pub(in crate::protect) fn within_plugin(name: &str) -> Option<&str> {
+    name.splitn(3, ':').nth(2)
+}
+
 /// Codex ends a name in this way if it is too long, or is spelled like another.
 pub(super) fn ends_with_hash(name: &str) -> bool {
     name.rsplit_once('_').is_some_and(|(_, end)| {

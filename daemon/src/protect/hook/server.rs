@@ -8,21 +8,31 @@ use crate::{
     client_files::{
         app::{self, TRANSPORT_KEYS},
         hooks::HookClient,
+        origin,
+        startup::codex_trusts,
     },
     protect::{
         discovery, entry,
         located::LocatedEntry,
         registry::{Applicable, Registry},
         repository::{Project, real_path},
+        running::Processes,
         server::{EntryLocation, ProtectedServer, StartPlace, StartedSetup, Target},
+        shown,
     },
 };
 use anyhow::{Context as _, ensure};
+use serde::Serialize;
 use serde_json::json;
-use std::path::{Path, PathBuf};
+use std::{
+    path::{Path, PathBuf},
+    time::{SystemTime, UNIX_EPOCH},
+};
 
 /// What [`Target::values`] begins with under the hook, which sees no values.
 const VALUES: &str = "hook";
+/// The system tells the start of a process no more exactly than this.
+const START_PRECISION_S: u64 = 2;
 
 pub(in crate::protect) struct HookedServer {
     client: HookClient,
@@ -32,25 +42,72 @@ pub(in crate::protect) struct HookedServer {
     folder: PathBuf,
     /// The entries of this name that count in the folder, the nearest first.
     entries: Vec<LocatedEntry>,
-    /// The server may have started from an entry that is gone, or whose file cannot be read.
-    may_lack_entry: bool,
+    /// Why the server may have started from none of these entries.
+    pub(super) doubt: Option<EntryDoubt>,
+}
+
+#[derive(Debug, Serialize)]
+pub(super) enum EntryDoubt {
+    Unreadable(PathBuf),
+    /// The client names a scope that has no such entry, or may ignore the project's file.
+    OtherSource,
+    /// A project's file was written after the client had read it, at this time in seconds.
+    Changed(PathBuf, u64),
+}
+
+impl EntryDoubt {
+    /// What its user can do about it.
+    pub(super) fn advice(&self) -> Option<String> {
+        match self {
+            Self::Unreadable(file) => Some(format!(
+                "No exception holds while {} cannot be read.",
+                shown(file)
+            )),
+            Self::Changed(file, _) => Some(format!(
+                "No exception holds until this client is restarted, because {} has changed.",
+                shown(file)
+            )),
+            Self::OtherSource => None,
+        }
+    }
 }
 
 impl HookedServer {
     /// Also returns the call's tool, as the client spells it.
     pub(super) fn of_call(report: &Report<'_>) -> anyhow::Result<(Self, String)> {
+        let (mut server, tool) = Self::named_in(report)?;
+        server.doubt = server
+            .doubt
+            .take()
+            .or_else(|| server.change_since_start(report));
+        Ok((server, tool))
+    }
+
+    /// A checkout replaces a project's file under a running client, whose servers stay.
+    fn change_since_start(&self, report: &Report<'_>) -> Option<EntryDoubt> {
+        let user_files = origin::user_files(self.client.app());
+        let files = self.entries.iter().map(|own| &own.location.file);
+        let (written_s, file) = files
+            .filter(|file| !user_files.contains(file))
+            .filter_map(|file| Some((unix_s(file.metadata().ok()?.modified().ok()?), file)))
+            .max()?;
+        // One process of Codex has many sessions, and each reads the files anew.
+        let transcript = report.transcript.as_ref();
+        let transcript = transcript.filter(|_| self.client == HookClient::Codex);
+        let session_s = transcript.and_then(|own| own.metadata().ok()?.created().ok());
+        let started_s = Processes::new()?.start_of_own_client()?;
+        let read_s = started_s.max(session_s.map_or(0, unix_s));
+        (written_s > read_s + START_PRECISION_S).then(|| EntryDoubt::Changed(file.clone(), read_s))
+    }
+
+    fn named_in(report: &Report<'_>) -> anyhow::Result<(Self, String)> {
         let client = report.client;
         let unreadable = "the name of its tool has no server in it";
         if let Some(named) = &report.server {
             let (_, tool) = names::split(client, &report.name, [&*named.name].into_iter())
                 .context(unreadable)?;
             let source = (!named.is_entry()).then(|| format!("{} {}", named.source, named.name));
-            // A plugin's server is called `plugin:PLUGIN:SERVER`, and other clients know only the last part.
-            let of_plugin = named
-                .name
-                .splitn(3, ':')
-                .nth(2)
-                .filter(|_| named.source == "plugin");
+            let of_plugin = names::within_plugin(&named.name).filter(|_| named.source == "plugin");
             let mut server = Self::find(
                 client,
                 of_plugin.unwrap_or(&named.name),
@@ -59,7 +116,7 @@ impl HookedServer {
             );
             let mut scopes = server.entries.iter().map(scope_of).peekable();
             let is_other = scopes.peek().is_some() && scopes.all(|own| own != named.source);
-            server.may_lack_entry |= is_other;
+            server.doubt = server.doubt.or(is_other.then_some(EntryDoubt::OtherSource));
             return Ok((server, tool.to_owned()));
         }
         let files = discovery::of_client(client.app(), &report.folder);
@@ -130,13 +187,23 @@ impl HookedServer {
             entries.extend(near.filter_map(|own| LocatedEntry::as_written(file, own)));
         }
         entries.sort_by_key(|own| own.project.is_none());
+        let is_ignored = |own: &LocatedEntry| {
+            let project = own.project.as_ref().filter(|_| client == HookClient::Codex);
+            project.is_some_and(|own| !codex_trusts(&[&own.folder, &own.clone]))
+        };
+        let unreadable = files.unreadable.first();
+        let doubt = unreadable.map(|own| EntryDoubt::Unreadable(own.path.clone()));
+        let doubt = doubt.or(entries
+            .iter()
+            .any(is_ignored)
+            .then_some(EntryDoubt::OtherSource));
         Self {
             client,
             name: name.to_owned(),
             source: None,
             folder: folder.to_owned(),
             entries,
-            may_lack_entry: !files.unreadable.is_empty(),
+            doubt,
         }
     }
 
@@ -159,7 +226,7 @@ impl HookedServer {
         let says_where =
             |own: &&LocatedEntry| TRANSPORT_KEYS.iter().any(|key| !own.value[key].is_null());
         let mut entries = self.entries.iter().filter(says_where).peekable();
-        !self.may_lack_entry && entries.peek().is_some() && entries.all(condition)
+        self.doubt.is_none() && entries.peek().is_some() && entries.all(condition)
     }
 
     /// Where it has no entry, it counts in every project.
@@ -182,6 +249,12 @@ impl HookedServer {
             location,
         }
     }
+}
+
+fn unix_s(time: SystemTime) -> u64 {
+    time.duration_since(UNIX_EPOCH)
+        .unwrap_or_default()
+        .as_secs()
 }
 
 /// What Claude Code calls the place of an entry.
@@ -211,6 +284,12 @@ impl Target {
 impl StartedSetup {
     pub(in crate::protect) fn is_of_hook(&self) -> bool {
         self.target.values.starts_with(VALUES)
+    }
+
+    /// What its client calls a server of the hook that is no entry of a file.
+    pub(in crate::protect) fn reported_name(&self) -> Option<&str> {
+        let source = self.target.values.strip_prefix(VALUES)?.strip_prefix(' ')?;
+        Some(source.split_once(' ')?.1)
     }
 
     /// Whether the hook has found no entry for its server, so that only a name tells it from others.
@@ -264,7 +343,7 @@ impl Registry {
                 server.client.name(),
                 server.source,
                 hashes,
-                server.may_lack_entry
+                server.doubt.as_ref().map_or(json!(false), |own| json!(own))
             ])),
             values: server
                 .source

@@ -61,7 +61,7 @@ impl<F: RuleFiles> FollowedFiles<F> {
                 remark!(
                     "tollgate: warning: the rules may need a newer Tollgate, so all is denied: restart this client"
                 );
-                denying_all()
+                denying_all(OUTDATED)
             }
             (true, true) => None,
             (true, false) => adopted.or_else(|| self.files.compile(&self.good).ok()),
@@ -105,8 +105,8 @@ fn has_newer_version(text: &str) -> bool {
     version.is_some_and(|number| number > 1)
 }
 
-fn denying_all() -> Option<Policy> {
-    let rule = json!({ "deny_if": [{ "conditions": [], "on_deny": OUTDATED }] });
+pub(in crate::protect) fn denying_all(why: &str) -> Option<Policy> {
+    let rule = json!({ "deny_if": [{ "conditions": [], "on_deny": why }] });
     let text = json!({
         "version": "1",
         "default": "allow",

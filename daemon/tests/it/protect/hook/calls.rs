@@ -286,6 +286,21 @@ fn an_exception_is_made_from_a_recorded_call_and_lapses_with_its_entry() {
     let of_command_line = laptop.claude_call("home/shop", ("dynamic", "wiki"), "delete_page");
     assert!(matches!(of_command_line.before(), Verdict::Asks(_)));
 
+    laptop.write("home/.mcp.json", "{ broken");
+    let Verdict::Asks(question) = of_entry.before() else {
+        panic!("an exception holds although an entry may be unknown");
+    };
+    assert_says(&question, "~/.mcp.json cannot be read");
+    laptop.write("home/.mcp.json", "{}");
+
+    let mut of_open_client = laptop.claude_call("home/shop", ("project", "wiki"), "delete_page");
+    of_open_client.is_restarted = false;
+    let Verdict::Asks(question) = of_open_client.before() else {
+        panic!("an exception holds although the client may have read another entry");
+    };
+    assert_says(&question, "until this client is restarted");
+    assert_eq!(of_entry.before(), Verdict::Runs);
+
     write("production");
     assert!(matches!(of_entry.before(), Verdict::Asks(_)));
     let exceptions = status(&laptop)["exceptions"].take();
@@ -385,4 +400,67 @@ fn protect_says_that_a_rewrite_ends_the_exceptions_of_the_hook() {
     laptop.answering("y", "--allow work/drop_table").unwrap();
     let said = laptop.protect("--yes").unwrap();
     assert_says(&said, "the exception for work/drop_table has lapsed");
+}
+
+#[test]
+fn an_exception_is_given_only_to_the_plugin_that_is_named() {
+    let laptop = hooked();
+    let [shop, other] = ["plugin:shop:till", "plugin:other:till"]
+        .map(|name| laptop.claude_call("home/shop", ("plugin", name), "delete_order"));
+    for call in [&shop, &other] {
+        assert!(matches!(call.before(), Verdict::Asks(_)));
+    }
+    let refused = laptop
+        .answering("y", "--allow till/delete_order")
+        .unwrap_err();
+    assert_says(&refused, "Claude Code, plugin:other:till");
+    let said = laptop
+        .answering("y", "--allow plugin:shop:till/delete_order")
+        .unwrap();
+    assert!(!said.contains("any other client"), "{said}");
+    assert_eq!(shop.before(), Verdict::Runs);
+    assert!(matches!(other.before(), Verdict::Asks(_)));
+}
+
+#[test]
+fn a_policy_is_found_in_another_spelling_and_one_with_a_typo_is_named() {
+    let laptop = hooked();
+    let file = |name| format!("home/.config/tollgate/policies/{name}@user.yaml");
+    for name in ["My-DB", "my-bd"] {
+        laptop.write(&file(name), &allowing("hide: [list_rows]"));
+    }
+    laptop
+        .codex_call("home/shop", "my_db__list_rows")
+        .before()
+        .denial();
+    let said = laptop.run_in("home", "status").unwrap();
+    assert_says(&said, "my-bd@user.yaml applies to no known server");
+    assert!(!said.contains("My-DB"), "{said}");
+}
+
+#[test]
+fn an_entry_that_codex_ignores_exempts_nothing() {
+    let laptop = hooked();
+    let entry = "[mcp_servers.till]\ncommand = 'tollgate'\nargs = ['wrap', '--policy', 'p.yaml', '--', 'cat']\n";
+    laptop.write("home/shop/.codex/config.toml", entry);
+    let call = laptop.codex_call("home/shop", "till__delete_order");
+    call.before().denial();
+    let trust = format!(
+        "[projects.'{}']\ntrust_level = 'trusted'\n",
+        laptop.path("home/shop")
+    );
+    laptop.write("home/.codex/config.toml", &trust);
+    assert_eq!(call.before(), Verdict::Runs);
+}
+
+#[test]
+fn a_call_that_a_typo_denies_is_recorded() {
+    let laptop = hooked();
+    laptop.write(TILL, &allowing("hid: [list_orders]"));
+    assert_says(&till(&laptop, "list_orders").before().denial(), "hid");
+    let records = laptop.recorded_calls();
+    assert!(
+        matches!(&records[..], [only] if only["decision"] == "deny"),
+        "{records:?}"
+    );
 }

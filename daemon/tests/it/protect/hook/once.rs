@@ -68,6 +68,11 @@ fn a_wrap_of_codex_counts_only_for_its_own_folder() {
     laptop.write("home/shop/.codex/config.toml", entry);
     laptop.write("home/tree/.codex/config.toml", entry);
     laptop.write("home/shop/src/main.rs", "");
+    let trust = format!(
+        "[projects.'{}']\ntrust_level = 'trusted'\n",
+        laptop.path("home/shop")
+    );
+    laptop.write("home/.codex/config.toml", &trust);
     laptop.protect("--yes").unwrap();
     let file: Value =
         toml_edit::de::from_str(&laptop.read("home/shop/.codex/config.toml")).unwrap();

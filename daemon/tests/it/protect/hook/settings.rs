@@ -1,6 +1,6 @@
 //! How `protect` installs the hook, takes it out, and says what is guarded.
 
-use super::{PLUGIN, TILL, allowing, hooked, status};
+use super::{PLUGIN, hooked, status};
 use serde_json::json;
 use std::{fs, path::Path};
 use support::setups::{
@@ -246,9 +246,40 @@ fn undoing_all_finds_the_hook_of_another_profile_and_warns_of_a_lost_review() {
 }
 
 #[test]
-fn the_policy_of_a_server_that_the_hook_has_not_met_draws_no_warning() {
+fn a_hook_whose_program_lacks_the_command_does_not_count() {
     let laptop = hooked();
-    laptop.write(TILL, &allowing("hide: [drop_table]"));
-    let said = laptop.run_in("home", "status").unwrap();
-    assert!(!said.contains("no known server"), "{said}");
+    let older = laptop.path("tollgate-older");
+    fs::copy("/bin/false", &older).unwrap();
+    let settings = laptop.read(CLAUDE_SETTINGS);
+    laptop.write(
+        CLAUDE_SETTINGS,
+        &settings.replace(&laptop.path("bin/tollgate"), &older),
+    );
+    assert_says(
+        &laptop.run_in("home", "status").unwrap(),
+        "tollgate-older, which is too old",
+    );
+    laptop.protect("--yes").unwrap();
+    assert_eq!(laptop.read(CLAUDE_SETTINGS), settings);
+}
+
+#[test]
+fn without_the_hook_a_shadowed_server_is_not_counted_in_any_worktree() {
+    let laptop = with_claude_code();
+    let servers = json!({ "mcpServers": { "db": demo_entry() } }).to_string();
+    laptop.write("home/.claude.json", &servers);
+    laptop.protect("--yes --hooks").unwrap();
+    laptop.write(
+        "home/blog/.claude/settings.local.json",
+        r#"{"disableAllHooks":true}"#,
+    );
+    laptop.write("home/blog/.git/worktrees/draft/commondir", "../..");
+    let link = format!("gitdir: {}", laptop.path("home/blog/.git/worktrees/draft"));
+    laptop.write("home/draft/.git", &link);
+    laptop.write("home/draft/.mcp.json", &servers);
+    let (Ok(said) | Err(said)) = laptop.run_in("home/draft", "status");
+    assert_says(
+        &said,
+        "Claude Code in ~/draft: none of its MCP tools is guarded",
+    );
 }

@@ -41,6 +41,8 @@ pub struct HookedCall<'l> {
     pub is_attended: bool,
     /// Its client is another process than the test, which has started the wraps.
     pub is_of_other_process: bool,
+    /// Its client has started after the last change of the project's files.
+    pub is_restarted: bool,
 }
 
 impl Laptop {
@@ -98,6 +100,7 @@ impl<'l> HookedCall<'l> {
             }),
             is_attended: true,
             is_of_other_process: false,
+            is_restarted: true,
         }
     }
 
@@ -108,6 +111,18 @@ impl<'l> HookedCall<'l> {
 
     /// Runs the installed command of an event on this text. A call that waits is answered at once.
     pub fn run(&self, event: &str, input: &[u8]) -> Output {
+        // The test process stands for the client and cannot restart, so the files get older.
+        let hour = std::time::Duration::from_secs(3_600);
+        let now = platform::clock::system_time();
+        let written = if self.is_restarted {
+            now - 24 * hour
+        } else {
+            now + hour
+        };
+        for name in [".mcp.json", ".codex/config.toml"] {
+            let path = self.laptop.path(&format!("{}/{name}", self.folder));
+            let _ = std::fs::File::open(path).and_then(|file| file.set_modified(written));
+        }
         let settings = self.laptop.json(self.settings);
         let groups = settings["hooks"][event].as_array().unwrap().iter();
         let mut commands = groups.filter_map(|group| group["hooks"][0]["command"].as_str());
