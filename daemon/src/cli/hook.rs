@@ -8,6 +8,7 @@ use crate::{
     view::ApprovalSettings,
 };
 use anyhow::ensure;
+use clap::{Args as _, FromArgMatches as _};
 use std::{
     io::{self, IsTerminal as _, Read as _},
     process::ExitCode,
@@ -42,6 +43,17 @@ pub struct HookArgs {
     /// How long a call waits for your approval where the client cannot ask you [default: 45s]
     #[arg(long, value_name = "DURATION")]
     hold: Option<HumanDuration>,
+}
+
+/// The arguments of a client's call of the hook. Building the parser of all commands would add
+/// milliseconds to each call of a tool, so that one only explains mistakes.
+pub(super) fn of_client() -> Option<HookArgs> {
+    let mut words = std::env::args_os().skip(1).peekable();
+    words
+        .peek()
+        .filter(|word| *word == "hook" && crate::sys::HAS_GATEWAY)?;
+    let command = HookArgs::augment_args(clap::Command::new("hook"));
+    HookArgs::from_arg_matches(&command.try_get_matches_from(words).ok()?).ok()
 }
 
 /// Runs `tollgate hook`. Whatever goes wrong is an answer, because clients run a call whose hook

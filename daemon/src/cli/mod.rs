@@ -180,6 +180,9 @@ pub fn run() -> anyhow::Result<ExitCode> {
 /// As [`run`], with the text that `--version` prints.
 pub fn run_as(version: &'static str) -> anyhow::Result<ExitCode> {
     let _ = crate::admin::nodes::RELEASE.set(version);
+    if let Some(args) = hook::of_client() {
+        return hook::run(&args);
+    }
     let matches = help::grouped(Cli::command()).version(version).get_matches();
     if !crate::sys::HAS_GATEWAY {
         systems::ensure_runs_without_gateway(&matches)?;

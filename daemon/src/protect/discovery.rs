@@ -12,8 +12,10 @@ use crate::client_files::{
 };
 use anyhow::Context as _;
 use clap::ValueEnum as _;
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value};
 use std::{
-    collections::{BTreeSet, HashSet},
+    collections::{BTreeMap, BTreeSet, HashSet},
     env,
     path::{Path, PathBuf, absolute},
 };
@@ -59,11 +61,34 @@ pub(super) fn files(named: &[PathBuf]) -> anyhow::Result<ClientFiles> {
 /// The files that a client reads in this folder, the nearest first.
 pub(super) fn of_client(app: App, folder: &Path) -> ClientFiles {
     let mut files = ClientFiles::default();
-    let of_projects = folder.ancestors().flat_map(|above| files_of(app, above));
-    for path in of_projects.chain(origin::user_files(app)) {
+    for path in folder.ancestors().flat_map(|above| files_of(app, above)) {
         files.add(app, path);
     }
+    for path in origin::user_files(app) {
+        let servers = (app == App::ClaudeCode).then(|| only_servers(&path));
+        match servers.flatten() {
+            Some(text) => files
+                .documents
+                .extend(Document::parse(&text, &path, Some(app))),
+            None => files.add(app, path),
+        }
+    }
     files
+}
+
+/// Claude Code's file without its state, which is often large and would delay each call. The places
+/// in this text are not those of the file, so it cannot be edited.
+fn only_servers(path: &Path) -> Option<String> {
+    #[derive(Deserialize, Serialize)]
+    struct Servers {
+        #[serde(default, rename = "mcpServers")]
+        servers: Map<String, Value>,
+        #[serde(default)]
+        projects: BTreeMap<String, Servers>,
+    }
+    let mut file: Servers = serde_json::from_str(&read(path).ok()??).ok()?;
+    file.projects.retain(|_, own| !own.servers.is_empty());
+    serde_json::to_string(&file).ok()
 }
 
 /// Also the files and the projects in which these servers have been seen, and the projects that

@@ -97,7 +97,8 @@ impl Project {
             Some(git) if git.join("shallow").exists() => return (RootCommit::Unknown, None),
             Some(git) => git,
         };
-        let head = match commits(git, &["--max-count=1", "HEAD"]) {
+        let head = written_head(git).map_or_else(|| commits(git, &["--max-count=1", "HEAD"]), Ok);
+        let head = match head {
             Ok(head) if head.is_empty() => return (RootCommit::Absent, None),
             Ok(head) => head,
             Err(_) => return (RootCommit::Unknown, None),
@@ -152,6 +153,19 @@ fn named_in(path: PathBuf, prefix: &str) -> Option<PathBuf> {
 fn common_git_directory(top: &Path) -> PathBuf {
     let own = named_in(top.join(".git"), "gitdir:").unwrap_or_else(|| top.join(".git"));
     real_path(&named_in(own.join("commondir"), "").unwrap_or(own))
+}
+
+/// The commit of `HEAD`, where plain files tell it. Starting git would delay each call under the hook.
+fn written_head(git: &Path) -> Option<String> {
+    let read = |name: &str| String::from_utf8(file::regular(&git.join(name), 1 << 10).ok()?).ok();
+    let head = read("HEAD")?;
+    let commit = head
+        .trim()
+        .strip_prefix("ref: ")
+        .map_or(Some(head.clone()), read)?;
+    let commit = commit.trim();
+    let is_id = commit.len() >= 40 && commit.bytes().all(|byte| byte.is_ascii_hexdigit());
+    is_id.then(|| commit.to_owned())
 }
 
 /// What `git rev-list` prints, which must be short.

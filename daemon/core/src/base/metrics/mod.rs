@@ -20,9 +20,7 @@ pub use table::{Kind, Row, TABLE};
 use foldhash::fast::RandomState;
 use histogram::{Histogram, STAGE_BOUNDS_NS};
 use metrics::{Counter, Gauge, Key, Label, Level, Metadata, Recorder as _};
-use metrics_exporter_prometheus::{
-    PrometheusBuilder, PrometheusHandle, PrometheusRecorder, formatting,
-};
+use metrics_exporter_prometheus::{PrometheusBuilder, PrometheusRecorder, formatting};
 use operations::Operations;
 use proto::{admin::AuditStatus, id::ServerName};
 use std::{
@@ -82,7 +80,16 @@ impl Stage {
 
 impl Metrics {
     pub fn new() -> Arc<Self> {
-        let registry = Arc::new(Registry::new());
+        Self::with(Registry::new())
+    }
+
+    /// For a process that nobody scrapes. The exporter takes ten milliseconds to calibrate a clock.
+    pub(crate) fn unexported() -> Arc<Self> {
+        Self::with(Registry { recorder: None })
+    }
+
+    fn with(registry: Registry) -> Arc<Self> {
+        let registry = Arc::new(registry);
         let version = vec![Label::new("version", env!("CARGO_PKG_VERSION"))];
         registry.gauge(BUILD, version).set(1.0);
         for result in ["error", "ok"] {
@@ -239,7 +246,10 @@ impl Metrics {
         for (_, server) in self.servers() {
             server.add_up_threads();
         }
-        let mut out = self.registry.handle.render();
+        let recorder = self.registry.recorder.as_ref();
+        let mut out = recorder
+            .map(|own| own.handle().render())
+            .unwrap_or_default();
         for Row { name, help, .. } in TABLE.iter().filter(|row| row.kind == Kind::Histogram) {
             formatting::write_help_line(&mut out, name, None, None, help);
             formatting::write_type_line(&mut out, name, None, None, "histogram");
@@ -334,8 +344,7 @@ impl fmt::Debug for Metrics {
 
 /// The exporter's recorder of this set, not installed globally: tests run many gateways in one process.
 struct Registry {
-    recorder: PrometheusRecorder,
-    handle: PrometheusHandle,
+    recorder: Option<PrometheusRecorder>,
 }
 
 impl fmt::Debug for Registry {
@@ -357,8 +366,9 @@ impl Registry {
                 Kind::Histogram => recorder.describe_histogram(name, None, row.help.into()),
             }
         }
-        let handle = recorder.handle();
-        let registry = Self { recorder, handle };
+        let registry = Self {
+            recorder: Some(recorder),
+        };
         // A series without labels is there from the start.
         for row in TABLE.iter().filter(|row| row.labels.is_empty()) {
             match row.kind {
@@ -382,12 +392,14 @@ impl Registry {
 
     fn counter(&self, name: &'static str, labels: Vec<Label>) -> Counter {
         let key = Key::from_parts(name, labels);
-        self.recorder.register_counter(&key, &METADATA)
+        let recorder = self.recorder.as_ref();
+        recorder.map_or_else(Counter::noop, |own| own.register_counter(&key, &METADATA))
     }
 
     fn gauge(&self, name: &'static str, labels: Vec<Label>) -> Gauge {
         let key = Key::from_parts(name, labels);
-        self.recorder.register_gauge(&key, &METADATA)
+        let recorder = self.recorder.as_ref();
+        recorder.map_or_else(Gauge::noop, |own| own.register_gauge(&key, &METADATA))
     }
 }
 

@@ -159,7 +159,7 @@ impl Gateway {
         // The key is no secret. Fingerprints stay in the user's own directory, and a forged state gains nothing: it names an
         // approval or a claim, which are looked up, or says that the user has confirmed, which is the client's to say anyway.
         let key = HashKey(sha256(setup.server_identity.as_bytes()).as_chunks().0[0]);
-        let metrics = Metrics::new();
+        let metrics = Metrics::unexported();
         let mut shared = SharedState::new(
             Freshness::new(NEVER).into(),
             limiter.into(),

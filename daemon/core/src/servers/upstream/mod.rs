@@ -93,7 +93,7 @@ impl Context {
     pub fn alone(spawner: Spawner, bounds: Bounds) -> Self {
         let upstreams = Upstreams {
             http: Rc::default(),
-            stdio: stdio::Pool::new(Metrics::new(), spawner).into(),
+            stdio: stdio::Pool::new(Metrics::unexported(), spawner).into(),
             credentials: Credentials::of_user(),
         };
         Self {
