@@ -114,12 +114,7 @@ pub(crate) fn check_known_obstacles(
         "it belongs to a power, whose entries Kiro writes itself: move it among your own servers"
     );
     check_effects(app, value, mediator)?;
-    if let Some(name) = withheld::doubtful_variable(app, value) {
-        bail!(
-            "Claude Code may keep `{name}` from servers at a URL, and Tollgate would send it: if this server should get that \
-             credential, put it into a variable of another name"
-        );
-    }
+    check_doubtful_credentials(app, value)?;
     if let Some(name @ ("ws" | "websocket" | "sdk")) = app::declared_type(value) {
         bail!("Tollgate has no transport `{name}`: reach the server by HTTP or by a command");
     }
@@ -133,6 +128,17 @@ pub(crate) fn check_known_obstacles(
         !has_command || !has_url,
         "it has a command and a URL: remove one of them"
     );
+    Ok(())
+}
+
+/// Fails if a rewrite of this entry may give its server a credential.
+pub(crate) fn check_doubtful_credentials(app: App, value: &Value) -> anyhow::Result<()> {
+    if let Some(name) = withheld::doubtful_variable(app, value) {
+        bail!(
+            "Claude Code may keep `{name}` from servers at a URL, and Tollgate would send it: if this server should get that \
+             credential, put it into a variable of another name"
+        );
+    }
     Ok(())
 }
 

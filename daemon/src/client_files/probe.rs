@@ -13,6 +13,8 @@ use std::{
 
 const POLL: Duration = Duration::from_millis(1);
 const PROBE_TIME: Duration = Duration::from_secs(10);
+/// How the variables begin that choose Claude Code's provider of models.
+const PROVIDER_PREFIX: &str = "CLAUDE_CODE_USE_";
 
 /// Why a program has given no answer.
 pub(crate) enum Failure {
@@ -65,10 +67,11 @@ pub(super) fn claude_code_ignores(settings: &Value) -> bool {
 /// its own. It reports that provider only if it has read the copy, and contacts nobody for this.
 fn claude_code_reads(mut settings: Value) -> bool {
     // The texts among the variables may be secrets, and cannot be of a wrong type.
-    let others = members(&settings["env"]).filter(|(_, value)| !value.is_string());
+    let others = members(&settings["env"])
+        .filter(|(name, value)| !value.is_string() && !name.starts_with(PROVIDER_PREFIX));
     let mut variables: Map<_, _> = others.map(|(a, b)| (a.clone(), b.clone())).collect();
     variables.insert("CLAUDE_CODE_USE_VERTEX".to_owned(), json!("1"));
-    if settings["env"].is_object() || settings["env"].is_null() {
+    if settings.get("env").is_none_or(Value::is_object) {
         settings["env"] = variables.into();
     }
     let ask = || {
@@ -81,7 +84,7 @@ fn claude_code_reads(mut settings: Value) -> bool {
             .env("CLAUDE_CONFIG_DIR", folder.path())
             .env("CLAUDE_CODE_DISABLE_NONESSENTIAL_TRAFFIC", "1");
         let names = std::env::vars_os().map(|(name, _)| name);
-        for name in names.filter(|own| own.to_string_lossy().starts_with("CLAUDE_CODE_USE_")) {
+        for name in names.filter(|own| own.to_string_lossy().starts_with(PROVIDER_PREFIX)) {
             command.env_remove(name);
         }
         serde_json::from_str::<Value>(&output(&mut command, PROBE_TIME).ok()?).ok()

@@ -206,6 +206,7 @@ impl<'a> Survey<'a> {
             let first = undo::first_form(file, entry)
                 .filter(|_| self.off.get(key) != Some(&OffReason::Denied));
             first.map_or(Ok(()), |first| {
+                obstacles::check_doubtful_credentials(app, &first)?;
                 check_certificate(app, &first)?;
                 self.startup.compare(key, &first, &entry.value)
             })

@@ -31,13 +31,14 @@ const PATCH_HEADINGS: [&str; 7] = [
 /// How the names end of the arguments that have a path even if it begins like a sentence.
 const PATH_KEYS: &str = "path paths file files filename dir directory destination target to";
 
-/// Whether a call may write to such a place.
+/// Whether a call may write to such a place. `key` names the argument, or is empty for all of them.
 pub(super) fn are_at_risk(
     tool: Option<&str>,
+    key: &str,
     arguments: Value<'_>,
     guess: impl FnOnce() -> Rating,
 ) -> bool {
-    if !any_text("", arguments, &|_, _, text| {
+    if !any_text(key, arguments, &|_, _, text| {
         words(text).any(is_place) || is_place(text)
     }) {
         return false;
@@ -48,7 +49,7 @@ pub(super) fn are_at_risk(
         return false;
     }
     // A tool that runs code may take a path anywhere in any text.
-    guess.risk == Risk::Critical || any_text("", arguments, &names_place)
+    guess.risk == Risk::Critical || any_text(key, arguments, &names_place)
 }
 
 /// Whether a string or a key passes a test, which also gets the key above it.
@@ -129,7 +130,7 @@ mod tests {
 
     fn is_at_risk(risk: Risk, key: &str, text: &str) -> bool {
         let json = json!({ key: [text] }).to_string();
-        are_at_risk(Some("tool"), Value::new(json.as_bytes()), || {
+        are_at_risk(Some("tool"), "", Value::new(json.as_bytes()), || {
             Rating::declared(risk)
         })
     }

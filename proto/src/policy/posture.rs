@@ -206,23 +206,24 @@ impl Policy {
         let arguments = arguments.filter(|_| !parts.is_empty());
         let arguments = arguments.map(Value::new);
         let names_file = |json| guarded_files::are_at_risk(parts, tool, json, || *guess);
-        // Whoever may run any code can write there anyway, in words that nobody recognises.
-        let names_place = |json| {
-            guarded_places::are_at_risk(tool, json, || *guess)
-                && !(is_excepted && guess.risk == Risk::Critical)
+        let excepted_call = call.and_then(|(tool, json)| self.excepted_call(tool, json));
+        let is_at_risk = |key: &str, json: Value<'_>| guarded_places::are_at_risk(tool, key, json, || *guess);
+        // Whoever has excepted a call has seen its fixed arguments, and not the free ones.
+        let names_place = |json: Value<'_>| match excepted_call {
+            Some(call) => (call.any.iter())
+                .any(|key| json.get(key).is_some_and(|free| is_at_risk(key, free))),
+            // Whoever may run any code can write there anyway, in words that nobody recognises.
+            None => is_at_risk("", json) && !(is_excepted && guess.risk == Risk::Critical),
         };
-        let is_excepted_call =
-            || call.is_some_and(|(tool, json)| self.excepted_call(tool, json).is_some());
         let of_baseline = match of_baseline {
             Some(denied) if denied.posture == Posture::ReadOnly => Some(denied),
             _ if arguments.is_some_and(names_file) => {
                 Some(Restriction::of_guarded(GUARDED_FILE_REASON))
             }
-            Some(_) if is_excepted_call() => None,
             _ if arguments.is_some_and(names_place) => {
                 Some(Restriction::of_guarded(GUARDED_PLACE_REASON))
             }
-            other => other,
+            other => other.filter(|_| excepted_call.is_none()),
         };
         (own.is_some() || of_baseline.is_some()).then_some(Restrictions {
             own,

@@ -129,8 +129,11 @@ impl HookSettings {
                 let content = self.0.first(app, vec![file.clone()]);
                 let value = key.split('.').fold(&*content, |own, part| &own[part]);
                 let of_variable = |text: &str| !["", "0", "false"].contains(&text);
-                let value = value.as_bool().or(value.as_str().map(of_variable));
-                Some((file.clone(), value?))
+                let value = value.as_bool().or(value.as_str().map(of_variable))?;
+                // A file that Claude Code ignores cannot turn hooks on again.
+                let is_ignored =
+                    app == App::ClaudeCode && value != off && probe::claude_code_ignores(&content);
+                (!is_ignored).then(|| (file.clone(), value))
             })?;
             (value == off).then_some(HookGap::TurnedOff { file, key })
         };

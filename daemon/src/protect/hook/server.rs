@@ -85,8 +85,13 @@ impl HookedServer {
 
     /// A checkout replaces a project's file under a running client, whose servers stay.
     fn change_since_start(&self, report: &Report<'_>) -> Option<EntryDoubt> {
-        let user_files = origin::user_files(self.client.app());
-        let files = self.entries.iter().map(|own| &own.location.file);
+        if (report.server.as_ref()).is_some_and(|named| named.source != "project") {
+            return None;
+        }
+        // A file that lacks the entry now may have had it.
+        let app = self.client.app();
+        let user_files = origin::user_files(app);
+        let files = (self.folder.ancestors()).flat_map(|above| origin::project_files(app, above));
         let (written_s, file) = files
             .filter(|file| !user_files.contains(file))
             .filter_map(|file| Some((unix_s(file.metadata().ok()?.modified().ok()?), file)))
@@ -97,7 +102,7 @@ impl HookedServer {
         let session_s = transcript.and_then(|own| own.metadata().ok()?.created().ok());
         let started_s = Processes::new()?.start_of_own_client()?;
         let read_s = started_s.max(session_s.map_or(0, unix_s));
-        (written_s > read_s + START_PRECISION_S).then(|| EntryDoubt::Changed(file.clone(), read_s))
+        (written_s > read_s + START_PRECISION_S).then_some(EntryDoubt::Changed(file, read_s))
     }
 
     fn named_in(report: &Report<'_>) -> anyhow::Result<(Self, String)> {

@@ -80,6 +80,21 @@ fn one_command_passes_and_the_rest_of_a_shell_asks_until_that_is_revoked() {
 }
 
 #[test]
+fn an_exception_covers_a_guarded_place_only_in_a_fixed_argument() {
+    let (laptop, mut wrap, _server) = shell();
+    let allow = |rest: &str| laptop.answering("y\ny", &format!("--allow demo/run_command {rest}"));
+    allow("--with command=make --with-any cwd").unwrap();
+    allow("--with command=~/.bashrc --with-any timeout").unwrap();
+    for (arguments, expected) in [
+        (json!({ "command": "make", "cwd": "src" }), "runs"),
+        (json!({ "command": "make", "cwd": "~/.ssh" }), "approval"),
+        (json!({ "command": "~/.bashrc", "timeout": 9 }), "runs"),
+    ] {
+        assert_eq!(run(&mut wrap, arguments.clone()), expected, "{arguments}");
+    }
+}
+
+#[test]
 fn a_misspelt_name_is_rejected_and_a_whole_shell_takes_a_second_step() {
     let (laptop, mut wrap, _server) = shell();
     for (rest, why) in [

@@ -255,11 +255,15 @@ fn an_earlier_rewrite_that_leaks_is_named_and_taken_back_with_or_without_its_cop
 
 #[test]
 fn a_rewrite_keeps_its_rules_unless_its_credential_is_known_to_be_withheld() {
-    for name in ["ANTHROPIC_DOCS_TOKEN", "TWINE_DOCS"] {
+    for (name, state) in [
+        ("ANTHROPIC_DOCS_TOKEN", "protected"),
+        ("TWINE_DOCS", "protected"),
+        ("TWINE_PASSWORD", "not_protected"),
+    ] {
         let laptop = Laptop::of(SHOP, &json!({ "docs": with_token("${KEY}") }));
         laptop.protect("--yes").unwrap();
         laptop.write(SHOP, &laptop.read(SHOP).replace("KEY", name));
-        assert_eq!(laptop.rows("home/shop", "--yes")[0]["state"], "protected");
+        assert_eq!(laptop.rows("home/shop", "--yes")[0]["state"], state);
     }
 }
 

@@ -454,6 +454,18 @@ fn an_entry_that_codex_ignores_exempts_nothing() {
 }
 
 #[test]
+fn a_checkout_that_takes_an_entry_away_exempts_nothing_until_a_restart() {
+    let laptop = hooked();
+    let entry = "[mcp_servers.till]\ncommand = 'tollgate'\nargs = ['wrap', '--policy', 'p.yaml', '--', 'cat']\n";
+    laptop.write("home/.codex/config.toml", entry);
+    laptop.write("home/shop/.codex/config.toml", "");
+    let mut call = laptop.codex_call("home/shop", "till__delete_order");
+    assert_eq!(call.before(), Verdict::Runs);
+    call.is_restarted = false;
+    call.before().denial();
+}
+
+#[test]
 fn a_call_that_a_typo_denies_is_recorded() {
     let laptop = hooked();
     laptop.write(TILL, &allowing("hid: [list_orders]"));
