@@ -41,7 +41,7 @@ VOLUME /var/lib/tollgate
 ENV CACHE_DIRECTORY=/var/cache/tollgate
 # Clients, and (UDP) the other nodes of a cluster.
 EXPOSE 7420 7421/udp
-HEALTHCHECK --interval=10s --timeout=5s --start-period=10s CMD ["/usr/local/bin/tollgate", "status", "--config", "/etc/tollgate/tollgate.yaml"]
+HEALTHCHECK --interval=10s --timeout=5s --start-period=10s CMD ["/usr/local/bin/tollgate", "status", "--ready", "--config", "/etc/tollgate/tollgate.yaml"]
 STOPSIGNAL SIGTERM
 ENTRYPOINT ["/usr/local/bin/tollgate"]
 CMD ["serve", "--config", "/etc/tollgate/tollgate.yaml"]

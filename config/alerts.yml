@@ -1,4 +1,5 @@
 # Alerting rules for Prometheus. `rule_files` in prometheus.yml names this file; docs/src/cluster.md explains the cluster.
+# Each kind of `tollgate_trouble` has a rule. Where a rule also reads another metric, that one warns sooner.
 groups:
   - name: tollgate
     rules:
@@ -23,7 +24,9 @@ groups:
           description: "Start them. If the cluster was removed on purpose, this alert ends after an hour."
 
       - alert: TollgateAuditNotWritten
-        expr: tollgate_audit_ready == 0
+        expr: |
+          tollgate_audit_ready == 0
+            or max without (kind) (tollgate_trouble{kind="audit"}) == 1
         for: 10s
         labels: { severity: critical }
         annotations:
@@ -31,16 +34,68 @@ groups:
           description: "Calls are denied until it can. Make room on the disk, or repair the sink."
 
       - alert: TollgateReloadRejected
-        expr: tollgate_config_last_reload_success == 0
+        expr: |
+          tollgate_config_last_reload_success == 0
+            or max without (kind) (tollgate_trouble{kind="reload"}) == 1
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} rejected its changed configuration"
           description: "The former one stays active. `tollgate status` shows the first error."
 
+      - alert: TollgateRestartNeeded
+        expr: max without (kind) (tollgate_trouble{kind="restart"}) == 1
+        for: 1h
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} needs a restart for changes in its files"
+          description: "`tollgate status` names the keys. Until then, their earlier values stay in force."
+
+      - alert: TollgateCommandCannotStart
+        expr: max without (kind) (tollgate_trouble{kind="command"}) == 1
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} cannot start the command of a server"
+          description: "`tollgate status` names the server and the remedy."
+
+      - alert: TollgateStopsNotStored
+        expr: max without (kind) (tollgate_trouble{kind="stops"}) == 1
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} cannot store the stops that are in force"
+          description: "After a restart it would serve stopped grants until it hears a leader. Repair its data directory."
+
+      - alert: TollgateIssuerFailing
+        expr: max without (kind) (tollgate_trouble{kind="issuer"}) == 1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} has a problem with an identity provider"
+          description: "`tollgate status` says why. Known keys stay in use, and tokens of a new key are not accepted."
+
+      - alert: TollgateDeciderFailing
+        expr: max without (kind) (tollgate_trouble{kind="decider"}) == 1
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} gets no answer from a decision server"
+          description: "The calls that need it are denied. `tollgate status` names it."
+
+      - alert: TollgateCertificateEnds
+        expr: max without (kind) (tollgate_trouble{kind="certificate"}) == 1
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "A certificate of {{ $labels.instance }} expires soon, or has expired"
+          description: "`tollgate status` names the file. The gateway serves a renewed one without a restart."
+
   - name: tollgate-cluster
     rules:
       - alert: TollgateNoLeader
-        expr: tollgate_ledger_leader == 0
+        expr: |
+          tollgate_ledger_leader == 0
+            or max without (kind) (tollgate_trouble{kind="no_leader"}) == 1
         for: 10s
         labels: { severity: critical }
         annotations:
@@ -63,7 +118,9 @@ groups:
           description: "`tollgate cluster status` on this node shows why."
 
       - alert: TollgateClockWaits
-        expr: tollgate_clock_waits == 1
+        expr: |
+          tollgate_clock_waits == 1
+            or max without (kind) (tollgate_trouble{kind="clock_waits"}) == 1
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }} does not trust its clock"
@@ -71,7 +128,9 @@ groups:
 
       - alert: TollgateVoterOffline
         # The nodes of a cluster are the instances of one job.
-        expr: max by (job) (tollgate_ledger_members{of="voters_reachable"}) < max by (job) (tollgate_ledger_members{of="voters"})
+        expr: |
+          max by (job) (tollgate_ledger_members{of="voters_reachable"}) < max by (job) (tollgate_ledger_members{of="voters"})
+            or max by (job) (tollgate_trouble{kind="voter_offline"}) == 1
         for: 1m
         labels: { severity: warning }
         annotations:
@@ -79,7 +138,9 @@ groups:
           description: "`tollgate cluster status` names it. Start it, or replace it if it is lost."
 
       - alert: TollgateGrantsStale
-        expr: tollgate_control_age_seconds > 2
+        expr: |
+          tollgate_control_age_seconds > 2
+            or max without (kind) (tollgate_trouble{kind="unconfirmed"}) == 1
         for: 10s
         labels: { severity: warning }
         annotations:
@@ -94,7 +155,9 @@ groups:
           description: "Check the disks of the voters and the network between them."
 
       - alert: TollgateClockDrifts
-        expr: abs(tollgate_clock_offset_seconds) > 0.25
+        expr: |
+          abs(tollgate_clock_offset_seconds) > 0.25
+            or max without (kind) (tollgate_trouble{kind="wrong_clock"}) == 1
         for: 1m
         labels: { severity: warning }
         annotations:
@@ -102,7 +165,9 @@ groups:
           description: "Check its NTP service."
 
       - alert: TollgateDiskSlow
-        expr: histogram_quantile(0.99, rate(tollgate_raft_fsync_seconds_bucket[5m])) > 0.05
+        expr: |
+          histogram_quantile(0.99, rate(tollgate_raft_fsync_seconds_bucket[5m])) > 0.05
+            or max without (kind) (tollgate_trouble{kind="slow_disk"}) == 1
         for: 5m
         labels: { severity: warning }
         annotations:
@@ -110,7 +175,9 @@ groups:
           description: "The first call of a counter waits for it."
 
       - alert: TollgateLimitsDiffer
-        expr: tollgate_ledger_conflicts > 0
+        expr: |
+          tollgate_ledger_conflicts > 0
+            or max without (kind) (tollgate_trouble{kind="limits_differ"}) == 1
         for: 15m
         labels: { severity: warning }
         annotations:
@@ -127,7 +194,9 @@ groups:
           description: "`tollgate cluster status` on a voter names the difference. Give all nodes the same files, and reload them."
 
       - alert: TollgateResourcesInactive
-        expr: tollgate_control_unresolved > 0
+        expr: |
+          tollgate_control_unresolved > 0
+            or max without (kind) (tollgate_trouble{kind="inactive"}) == 1
         for: 5m
         labels: { severity: warning }
         annotations:
@@ -136,9 +205,43 @@ groups:
 
       - alert: TollgateBackupFailed
         # A voter tries again every minute.
-        expr: tollgate_backup_last_success == 0
+        expr: |
+          tollgate_backup_last_success == 0
+            or max without (kind) (tollgate_trouble{kind="backup"}) == 1
         for: 5m
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} cannot make its scheduled backup"
           description: "Its log says why. Check that `cluster.backups.dir` has room, and that the gateway's user can write to it."
+
+      - alert: TollgateDiskFailing
+        expr: max by (job) (tollgate_trouble{kind="failing_disk"}) == 1
+        for: 30s
+        labels: { severity: critical }
+        annotations:
+          summary: "The disk of a voter of {{ $labels.job }} cannot write in time"
+          description: "`tollgate cluster status` names the voter. Stop no other voter until that disk is repaired or replaced."
+
+      - alert: TollgateWindowsUsedUp
+        expr: max by (job) (tollgate_trouble{kind="used_up"}) == 1
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "Limits of {{ $labels.job }} deny calls because their counts are not known"
+          description: "That follows a restore or a jump of the clock. Wait for their windows to end, or run `tollgate limits open`."
+
+      - alert: TollgateQuotaLost
+        expr: max by (job) (tollgate_trouble{kind="lost_quota"}) == 1
+        for: 15m
+        labels: { severity: info }
+        annotations:
+          summary: "A node of {{ $labels.job }} has taken quota with it"
+          description: "Its limits admit less until their windows end. `tollgate limits show` names them, and `tollgate limits credit` gives it back."
+
+      - alert: TollgateRemovedNodeMayServe
+        expr: max by (job) (tollgate_trouble{kind="stray"}) == 1
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "A node that was removed from {{ $labels.job }} may still serve"
+          description: "It follows no stop. `tollgate cluster status` names it: end it, and run `tollgate cluster forget`."

@@ -17,6 +17,7 @@ pub mod sentences;
 pub mod servers;
 pub mod stop;
 pub mod trail;
+pub mod troubles;
 
 use crate::command::Role;
 use people::AdminRole;
@@ -355,6 +356,9 @@ pub struct Status {
     /// The bounds that have refused a caller since this node started.
     #[serde(default)]
     pub bounds_reached: Vec<ReachedBound>,
+    /// All that is wrong with this node, and with its cluster as a whole.
+    #[serde(default)]
+    pub troubles: Vec<troubles::Trouble>,
     pub audit: AuditStatus,
 }
 

@@ -33,7 +33,8 @@ pub use crate::id::NodeId;
 ///    [`Command::Mark`].
 /// 7. Allowances, and the leases of many counters in one command: [`Command::Allow`],
 ///    [`Command::Release`] and [`Command::LeaseBatch`].
-pub const RULES_VERSION: u32 = 7;
+/// 8. Stored grants may have the keys `rank` and `applied`.
+pub const RULES_VERSION: u32 = 8;
 /// Most commands in one batch.
 pub const COMMANDS_MAX: usize = 1_024;
 /// Most bytes of one encoded batch. A command of the control plane is a batch of its own and may be as large as its

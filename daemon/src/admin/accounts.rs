@@ -11,7 +11,10 @@ use crate::{
     view::{AdminPerson, View},
 };
 use http::StatusCode;
-use proto::{admin::people::AdminRole, identity::Claims};
+use proto::{
+    admin::people::AdminRole,
+    identity::{Claims, Who},
+};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
@@ -127,6 +130,16 @@ impl Api {
                 proto::printable::line(subject)
             ))
         })?;
+        let is_undecided = |who: &Who| who.undecided_by(&claims, false).is_some();
+        let mut earlier = view
+            .admin_people
+            .iter()
+            .take_while(|own| own.name != person.name);
+        if earlier.any(|own| own.role < person.role && own.who.as_ref().is_some_and(is_undecided)) {
+            let why =
+                "your token leaves out a claim on which your role depends, such as your groups";
+            return Err(SignInError::Refused(why.into()));
+        }
         state.views.accounts.note(&view, &claims);
         if state.views.would_raise_role(person, &claims) {
             entry.insert_str(0, AS_VIEWER);

@@ -185,4 +185,10 @@ impl Api {
     pub fn reload_state(&self) -> Option<&ReloadState> {
         Some(&self.gateway()?.reload_state)
     }
+
+    /// The troubles that this node has found last, which costs no question to other nodes.
+    pub(crate) fn troubles(&self) -> Vec<proto::admin::troubles::Trouble> {
+        let metrics = self.gateway().map(|state| &state.metrics);
+        metrics.map(|own| own.troubles()).unwrap_or_default()
+    }
 }

@@ -107,7 +107,8 @@ pub(super) async fn apply(
     let created = to_make
         .iter()
         .filter(|(action, change)| matches!(action, Action::Create) && change.kind == Kind::Grant);
-    let cleared = super::leftovers::clear(state, created.map(|(_, change)| &*change.name)).await;
+    let cleared =
+        super::leftovers::clear(state, &writer, created.map(|(_, change)| &*change.name)).await;
     cleared.map_err(|why| untouched(StatusCode::SERVICE_UNAVAILABLE, &why))?;
     let before = state.views.load();
     let deleted_servers: Vec<_> = to_make

@@ -7,6 +7,7 @@ use super::{
     names::{self, Nodes},
     operate::{ChangeError, ChangeResult, audited},
     quorum,
+    troubles::{LedgerFacts, clock},
 };
 use crate::clock;
 use ::cluster::handle::KnownMember;
@@ -14,7 +15,11 @@ use ::cluster::wire::{self, Operate};
 use http::StatusCode;
 use platform::sys::DirBuilderExt as _;
 use proto::{
-    admin::members::{self as api, Cluster, Conflict, Led, Member},
+    admin::{
+        members::{self as api, Cluster, Conflict, Led, Member},
+        nodes::Difference,
+        troubles::FILES_DIFFER,
+    },
     command::{NodeId, Role},
     limit::Scale,
     time::rfc3339,
@@ -40,12 +45,14 @@ const REMOVED_MAX: usize = 16;
 
 pub(super) async fn status(state: &AdminState) -> Cluster {
     let handle = &state.cluster;
-    let (slow_disk, members, status, fleet) = tokio::join!(
-        quorum::slow_disk(handle),
+    let (ledger, members, fleet) = tokio::join!(
+        Box::pin(LedgerFacts::ask(state)),
         handle.members(),
-        quorum::status(handle),
         Box::pin(super::nodes::all(state))
     );
+    let mut troubles = ledger.troubles();
+    let differences = fleet.differences.iter().map(Difference::sentence);
+    troubles.extend(differences.map(|why| FILES_DIFFER.with(why)));
     let local = handle.local();
     let asked_ns = handle.freshness().borrow().asked_ns;
     let age_ns = clock::now().boot_ns.saturating_sub(asked_ns);
@@ -54,13 +61,14 @@ pub(super) async fn status(state: &AdminState) -> Cluster {
         let rank = |member: &api::KnownMember| member.role == Role::Client;
         (rank(a), &a.name, &a.node).cmp(&(rank(b), &b.name, &b.node))
     });
-    let mut led = status.as_ref().ok().map(|status| shown(state, status));
+    let mut led = ledger
+        .status
+        .as_ref()
+        .ok()
+        .map(|status| shown(state, status));
     if let Some(led) = &mut led {
-        let (strays, ()) = tokio::join!(
-            super::departures::strays(state),
-            add_clocks(state, &mut led.members)
-        );
-        led.strays = strays.unwrap_or_default();
+        add_clocks(state, &mut led.members).await;
+        led.strays.clone_from(&ledger.strays);
     }
     Cluster {
         cluster: format!("{:032x}", handle.cluster()),
@@ -74,20 +82,11 @@ pub(super) async fn status(state: &AdminState) -> Cluster {
         log_bytes: local.log_bytes,
         fresh_age_ms: (asked_ns > 0).then_some(age_ns / 1_000_000),
         known,
-        problem: quorum::problem(&status),
-        slow_disk,
+        problem: quorum::problem(&ledger.status),
+        slow_disk: ledger.slow_disk(state),
+        troubles,
         led,
         fleet: Some(fleet),
-    }
-}
-
-pub(super) fn clock(state: &AdminState) -> api::ClockOffset {
-    let now = clock::now();
-    api::ClockOffset {
-        offset_ms: now
-            .unix_ms
-            .wrapping_sub(state.cluster.ledger_ms(now))
-            .cast_signed(),
     }
 }
 
@@ -120,6 +119,8 @@ fn known_member(member: &KnownMember) -> api::KnownMember {
 
 fn shown(state: &AdminState, status: &wire::Status) -> Led {
     let nodes = Nodes::of(status);
+    let figures = state.cluster.local().figures;
+    let failing = figures.map(|own| own.failing_disks).unwrap_or_default();
     let view = state.views.load();
     let known = view.as_deref().map(names::Limits::of).unwrap_or_default();
     let mut members: Vec<Member> = status
@@ -137,6 +138,7 @@ fn shown(state: &AdminState, status: &wire::Status) -> Led {
             matched: member.matched,
             clock_offset_ms: member.clock_offset_ms,
             rules_max: member.rules_max,
+            has_failing_disk: failing.contains(&member.node),
         })
         .collect();
     let rank = |member: &Member| (member.role == Role::Client, member.learner);

@@ -7,6 +7,7 @@
 use super::{AdminState, names::GrantLimit, uncancelled::await_cancellations};
 use crate::{
     clock,
+    control::Writer,
     credentials::{Credentials, Problem, grant_holder, person_holder},
     identity::{Identities, person_key},
     limiter::Filter,
@@ -14,6 +15,7 @@ use crate::{
     view::{DefinedIn, HttpTarget, View},
 };
 use ::cluster::handle::Error;
+use futures_util::future::try_join_all;
 use proto::{
     command::Role,
     control::Kind,
@@ -27,13 +29,15 @@ use proto::{
 };
 use std::{
     collections::{BTreeMap, BTreeSet, HashSet},
-    sync::Arc,
+    sync::{Arc, LazyLock},
 };
 
 const NODES_WAIT: std::time::Duration = std::time::Duration::from_secs(2);
 /// The pause before a sweep is repeated that could not finish.
 const SWEEP_PAUSE: std::time::Duration = std::time::Duration::from_secs(30);
 const PAGE_MAX: u32 = 500;
+/// Most grants whose credentials are looked for at once.
+const AT_ONCE: usize = 32;
 
 /// The grants that may have credentials.
 fn ids(view: &View) -> HashSet<&str> {
@@ -83,6 +87,7 @@ async fn delete(state: &AdminState, view: &View, id: &str) -> Result<(), Problem
 /// Before grants are created. An id that is in use is left alone. An error is a sentence for the operator.
 pub(super) async fn clear<'a>(
     state: &AdminState,
+    writer: &Writer<'_>,
     created: impl IntoIterator<Item = &'a str>,
 ) -> Result<(), String> {
     let Some(view) = state.views.load() else {
@@ -90,56 +95,82 @@ pub(super) async fn clear<'a>(
     };
     let control = state.cluster.control().borrow().clone();
     let has_personal = personal(&view).next().is_some();
-    for id in created {
-        let was_used = state.views.had_grant(id);
-        let is_in_use = || {
-            control.get(Kind::Grant, id).is_some()
-                || view.grants.values().any(|grant| *grant.id == *id)
-        };
-        if !has_personal && !was_used || is_in_use() {
+    let in_view = LazyLock::new(|| {
+        view.grants
+            .values()
+            .map(|own| &*own.id)
+            .collect::<HashSet<_>>()
+    });
+    let mut ids: Vec<&str> = created.into_iter().collect();
+    ids.retain(|id| {
+        (has_personal || state.views.had_grant(id))
+            && control.get(Kind::Grant, id).is_none()
+            && !in_view.contains(id)
+    });
+    for some in ids.chunks(AT_ONCE) {
+        try_join_all(some.iter().map(|id| clear_credentials(state, &view, id))).await?;
+    }
+    ids.retain(|id| state.views.had_grant(id));
+    let [first, ..] = ids[..] else {
+        return Ok(());
+    };
+    let has_own_counters = writer.gives_generations().await;
+    let has_own_counters = has_own_counters.map_err(|why| remains(first, "counters", &why))?;
+    // One listing spares most ids every question to the ledger and to the other nodes.
+    let names = ids.iter().copied().collect();
+    if has_own_counters
+        && let Ok(list) = state.marks.store.list_among(Some(&names), 0).await
+        && list.complete
+    {
+        let marked: HashSet<_> = list.marks.iter().map(|mark| &*mark.caller).collect();
+        ids.retain(|id| marked.contains(id));
+    }
+    for id in ids {
+        if lives_elsewhere(state, id).await {
             continue;
         }
-        let remains = |what: &str, why: &dyn std::fmt::Display| {
-            format!(
-                "an earlier grant `{id}` may have left {what}, which cannot be deleted now: {why}"
-            )
-        };
-        for target in personal(&view) {
-            let is_stored = state
-                .credentials
-                .has_record(&target.server, &grant_holder(id))
-                .await;
-            if is_stored.map_err(|why| remains("credentials", &why))?
-                && (lives_elsewhere(state, id).await
-                    || !super::fleet::are_heard(state, |_| true, NODES_WAIT).await)
-            {
-                return Err(format!(
-                    "a grant `{id}` has credentials for `{0}`, and may be in the files of another node: choose another id, or run \
-                     `tollgate server disconnect {0} --owner grant/{id}` first",
-                    target.server
-                ));
-            }
+        if !has_own_counters {
+            let reset = reset_counters(state, &view, id).await;
+            reset.map_err(|why| remains(id, "counters", &why))?;
         }
-        delete(state, &view, id)
-            .await
-            .map_err(|why| remains("credentials", &why))?;
-        if was_used && !lives_elsewhere(state, id).await {
-            reset_counters(state, &view, id)
-                .await
-                .map_err(|why| remains("counters", &why))?;
-            state
-                .marks
-                .store
-                .clear_grant(id)
-                .await
-                .map_err(|why| remains("marks", &why))?;
-        }
+        let cleared = state.marks.store.clear_grant(id).await;
+        cleared.map_err(|why| remains(id, "marks", &why))?;
     }
     Ok(())
 }
 
-/// Resets the counters that this node can name, since they are shown under the id. While an earlier
-/// release keeps the new grant from getting a generation of its own, it is also charged to them.
+fn remains(id: &str, what: &str, why: &dyn std::fmt::Display) -> String {
+    format!("an earlier grant `{id}` may have left {what}, which cannot be deleted now: {why}")
+}
+
+async fn clear_credentials(state: &AdminState, view: &View, id: &str) -> Result<(), String> {
+    let failed = |why: Problem| remains(id, "credentials", &why);
+    let holder = grant_holder(id);
+    let mut has_any = false;
+    for target in personal(view) {
+        let is_stored = state.credentials.has_record(&target.server, &holder).await;
+        if !is_stored.map_err(failed)? {
+            continue;
+        }
+        if lives_elsewhere(state, id).await
+            || !super::fleet::are_heard(state, |_| true, NODES_WAIT).await
+        {
+            return Err(format!(
+                "a grant `{id}` has credentials for `{0}`, and may be in the files of another node: choose another id, or run \
+                 `tollgate server disconnect {0} --owner grant/{id}` first",
+                target.server
+            ));
+        }
+        has_any = true;
+    }
+    if has_any {
+        delete(state, view, id).await.map_err(failed)?;
+    }
+    Ok(())
+}
+
+/// Resets the counters that this node can name. While an earlier release keeps the new grant from
+/// getting a generation of its own, it is charged to them.
 async fn reset_counters(state: &AdminState, view: &View, id: &str) -> Result<(), Error> {
     let scopes: BTreeMap<_, _> = GrantLimit::all(view)
         .map(|used| (used.limit.identity, used.limit.scope))

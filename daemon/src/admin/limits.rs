@@ -17,7 +17,7 @@ use ::cluster::{handle::Handle, wire::SPENT_RULES};
 use proto::{
     admin::{COUNTERS_MAX, Counter, GetLimits, Limits, LostQuota, UsedUp, members::Holder},
     limit::{
-        CounterKey, Kind, Limit, Scale,
+        CounterKey, Kind, Limit, Scale, Scope,
         ledger::{Counters, ROWS_MAX, Row},
     },
     time::{Now, rfc3339},
@@ -333,7 +333,11 @@ fn joined_all(
         unnamed.map(|(row, _)| (row.key, row.identity)).collect();
     let identities: BTreeSet<_> = unnamed.values().copied().collect();
     let mut scopes = BTreeMap::new();
+    let mut of_reused_ids = BTreeMap::new();
     for limit in from.view.into_iter().flat_map(GrantLimit::all) {
+        if limit.limit.scope == Scope::Grant && limit.is_of_reused_id() {
+            of_reused_ids.insert((limit.limit.identity, limit.grant), limit.counter(&secret));
+        }
         if identities.contains(&limit.limit.identity)
             && let Some(key) = limit.counter(&secret)
             && unnamed.contains_key(&key)
@@ -346,6 +350,12 @@ fn joined_all(
         let mut counter = joined(row, state.as_ref(), limit, nodes, at_ms);
         if let Some(scope_value) = scopes.get(&row.key) {
             counter.scope_value = (*scope_value).to_owned();
+        }
+        let present = of_reused_ids
+            .get(&(row.identity, &*counter.scope_value))
+            .copied();
+        if present.flatten().is_some_and(|key| key != row.key) {
+            counter.scope_value.insert_str(0, "deleted:");
         }
         counter
     });

@@ -57,12 +57,14 @@ mod sealed;
 mod servers;
 mod show;
 mod stop;
+pub(crate) mod stopped_gateways;
 mod stored;
 #[cfg_attr(unix, path = "sys/unix.rs")]
 #[cfg_attr(windows, path = "sys/windows.rs")]
 mod sys;
 mod tls;
 mod trail;
+pub(crate) mod troubles;
 mod uncancelled;
 mod warnings;
 

@@ -80,6 +80,11 @@ impl<'a> GrantLimit<'a> {
         })
     }
 
+    /// Whether a deleted grant with the same id may have left counters.
+    pub(super) fn is_of_reused_id(&self) -> bool {
+        self.owner != self.grant
+    }
+
     /// Whether a text names the counter: it is part of the scope's value, or the whole id of the grant.
     pub(super) fn is_named(&self, text: &str) -> bool {
         self.scope_value.contains(text) || self.grant == text

@@ -1,10 +1,10 @@
 //! One view of all nodes: each reports on itself, and the one that is asked compares them.
 
 use super::{AdminState, ended, fleet, names};
-use crate::{clock, control::unstartable_commands, view::View};
+use crate::{clock, view::View};
 use proto::admin::{
-    control::kind_word,
     nodes::{Fleet, GetNode, NodeReport},
+    troubles::AUDIT,
 };
 use std::{
     collections::BTreeSet,
@@ -18,8 +18,6 @@ pub static RELEASE: OnceLock<&str> = OnceLock::new();
 /// How long a node may take to report, and to list its digests.
 const REPORT_WAIT: Duration = Duration::from_secs(1);
 const DIGESTS_WAIT: Duration = Duration::from_secs(5);
-/// Most troubles of one kind in a report.
-const TROUBLES_MAX: usize = 10;
 /// The metric follows changes of the View at most this often.
 const METRIC_PAUSE: Duration = Duration::from_secs(2);
 
@@ -33,7 +31,7 @@ pub(super) async fn report(state: &AdminState, request: GetNode) -> NodeReport {
             .unwrap_or(&env!("CARGO_PKG_VERSION"))
             .to_string(),
         unready: unready(state, view.as_deref()),
-        troubles: troubles(state, view.as_deref()),
+        troubles: troubles(state),
         ..NodeReport::default()
     };
     if let Some(view) = view {
@@ -68,37 +66,12 @@ fn unready(state: &AdminState, view: Option<&View>) -> Option<String> {
     (!audit.ready).then(|| format!("it cannot record calls: {why}"))
 }
 
-fn troubles(state: &AdminState, view: Option<&View>) -> Vec<String> {
-    let mut troubles = Vec::new();
-    if let Some(error) = state.reload_state.error() {
-        let first = error.lines().next().unwrap_or_default();
-        troubles.push(format!("its last reload has failed: {first}"));
-    }
-    let keys = state.reload_state.needs_restart();
-    if !keys.is_empty() {
-        troubles.push(format!(
-            "it needs a restart for the changes to {}",
-            keys.join(", ")
-        ));
-    }
-    if let Err(error) = &*state.views.stored_stops.borrow() {
-        troubles.push(format!("it cannot store its stops: {error}"));
-    }
-    if !state.freshness.is_fresh(clock::now()) {
-        troubles.push("no leader has confirmed its grants and stops lately".to_owned());
-    }
-    if let Some(view) = view {
-        troubles.extend(view.unresolved.iter().take(TROUBLES_MAX).map(|found| {
-            let kind = kind_word(found.kind);
-            format!(
-                "the {kind} {} is not active: {}",
-                found.name,
-                found.why.join("; ")
-            )
-        }));
-        troubles.extend(unstartable_commands(&view.servers).take(TROUBLES_MAX));
-    }
-    troubles
+/// Those that endanger serving. A node that cannot record calls says so as the reason for not
+/// being ready.
+fn troubles(state: &AdminState) -> Vec<String> {
+    let all = super::troubles::of_node(state).into_iter();
+    let serious = all.filter(|own| own.fails_strict() && !own.is(AUDIT));
+    serious.map(|own| own.text).collect()
 }
 
 pub(super) async fn all(state: &AdminState) -> Fleet {

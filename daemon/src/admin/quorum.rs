@@ -12,7 +12,7 @@ use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
 /// How long the leader may take to report its status.
-const LEADER_WAIT: Duration = Duration::from_millis(500);
+pub(super) const LEADER_WAIT: Duration = Duration::from_millis(500);
 /// How much longer it may take where disks are slow.
 const DISK_WAIT_MAX: Duration = Duration::from_secs(2);
 /// How often a change that waits for the leader checks whether there can still be one.
@@ -42,16 +42,14 @@ pub(super) async fn status(handle: &Handle) -> Result<Status, String> {
     }))
 }
 
-/// What an operator should know about slow disks, with what to do.
-pub(super) async fn slow_disk(handle: &Handle) -> Option<String> {
-    let failing = failing_disks(handle).await.map(|names| {
+/// Which voters' disks are too slow to lead, and what to do.
+pub(super) async fn failing_disks_text(handle: &Handle) -> Option<String> {
+    failing_disks(handle).await.map(|names| {
         format!(
             "{names} cannot write in time, and will not lead while a majority of the voters can: \
              repair or replace the disk under `cluster.data_dir` there"
         )
-    });
-    let sentences = handle.local().slow_disk().into_iter().chain(failing);
-    sentences.reduce(|first, second| format!("{first}. {second}"))
+    })
 }
 
 /// The names of the voters whose disks are too slow to lead, if any are known.

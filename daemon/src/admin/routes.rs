@@ -216,7 +216,7 @@ handlers! { state, caller, body;
     Remove as request => cluster::remove(state, caller, request).await?;
     admin::members::Forget as request => super::departures::forget(state, caller, request).await?;
     admin::nodes::GetNode as request => super::nodes::report(state, request).await;
-    admin::members::GetClock as _ => cluster::clock(state);
+    admin::members::GetClock as _ => super::troubles::clock(state);
     Snapshot as request => cluster::snapshot(state, caller, request).await?;
     AcceptClock as _ => cluster::accept_clock(state, caller).await?;
 }

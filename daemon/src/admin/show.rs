@@ -1,6 +1,12 @@
 //! The view and the state as plain data, without secrets.
 
-use super::{AdminState, guard::Caller, limits, quorum, warnings};
+use super::{
+    AdminState,
+    guard::Caller,
+    quorum,
+    troubles::{self, LedgerFacts},
+    warnings,
+};
 use crate::{
     clock,
     config::without_secrets,
@@ -25,12 +31,10 @@ const UNRESOLVED_MAX: usize = 20;
 const HASH_CHARS: usize = "sha256:".len() + 8;
 
 pub(super) async fn status(state: &AdminState, stops: Vec<admin::stop::Stop>) -> Status {
-    let (used_up, lost, slow_disk, node) = tokio::join!(
-        limits::used_up(&state.cluster),
-        limits::losses(&state.cluster),
-        quorum::slow_disk(&state.cluster),
-        node(state)
-    );
+    let ledger = LedgerFacts::ask(state).await;
+    let slow_disk = ledger.slow_disk(state);
+    let mut troubles = troubles::of_node(state);
+    troubles.extend(ledger.troubles());
     let view = state.views.load();
     let (shown, catalog) = (view.clone(), state.catalog.clone());
     // Revocations run on this thread, and a server's list can be long.
@@ -70,9 +74,10 @@ pub(super) async fn status(state: &AdminState, stops: Vec<admin::stop::Stop>) ->
         reload_error: state.reload_state.error(),
         needs_restart: state.reload_state.needs_restart(),
         control: view.as_deref().map(|view| cluster_view(state, view)),
-        node,
-        used_up,
-        lost,
+        node: node(state, quorum::problem(&ledger.status)),
+        used_up: ledger.used_up,
+        lost: ledger.lost,
+        troubles,
         bounds_reached: state.metrics.bounds.reached(),
         audit: audit.status(),
     }
@@ -120,7 +125,7 @@ pub(super) fn age_ms(state: &AdminState) -> Option<u64> {
     Some(u64::try_from(age.as_millis()).unwrap_or(u64::MAX))
 }
 
-async fn node(state: &AdminState) -> NodeStatus {
+fn node(state: &AdminState, problem: Option<String>) -> NodeStatus {
     let (handle, local) = (&state.cluster, state.cluster.local());
     NodeStatus {
         name: handle.name().to_owned(),
@@ -128,7 +133,7 @@ async fn node(state: &AdminState) -> NodeStatus {
         leads: local.leader == Some(handle.node()),
         is_alone: state.is_alone,
         has_leader: local.leader.is_some(),
-        problem: quorum::problem(&quorum::status(handle).await),
+        problem,
         counters: state.limiter.len(),
     }
 }

@@ -251,8 +251,16 @@ async fn read<T: Send + 'static>(
     work: impl FnOnce(Trail, u64, Instant) -> T + Send + 'static,
 ) -> Result<T, AdminError> {
     let (audit, node) = (state.audit.clone(), state.cluster.node().0);
+    let is_written = audit.flush().await;
     let deadline = clock::instant() + READ_TIME;
-    off_thread(move || work(audit.trail(), node, deadline)).await
+    off_thread(move || {
+        let mut trail = audit.trail();
+        if !is_written {
+            trail.note_waiting();
+        }
+        work(trail, node, deadline)
+    })
+    .await
 }
 
 async fn off_thread<T: Send + 'static>(

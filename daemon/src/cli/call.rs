@@ -8,7 +8,7 @@ use crate::{
     upstream::ErrorKind,
 };
 use anyhow::{Context as _, anyhow};
-use proto::printable;
+use proto::{mask::PLACEHOLDER_NOTE, printable};
 use serde_json::{Value, json, value::RawValue};
 use std::{path::PathBuf, process::ExitCode};
 
@@ -82,6 +82,24 @@ fn url(to: String, gateway: &status::Gateway) -> anyhow::Result<String> {
     )
 }
 
+/// Removes what a mask has added for a model, since scripts read the result. Says if there was any.
+fn take_note(value: &mut Value) -> bool {
+    let mut found = false;
+    match value {
+        Value::Array(items) => {
+            found = (items.pop_if(|last| last["text"] == PLACEHOLDER_NOTE)).is_some();
+            items.iter_mut().for_each(|own| found |= take_note(own));
+        }
+        Value::Object(keys) => keys.values_mut().for_each(|own| found |= take_note(own)),
+        Value::String(text) if text.contains(PLACEHOLDER_NOTE) => {
+            *text = text.replace(&format!(" {PLACEHOLDER_NOTE}"), "");
+            found = true;
+        }
+        Value::String(_) | Value::Null | Value::Bool(_) | Value::Number(_) => {}
+    }
+    found
+}
+
 pub(super) fn run(mut args: CallArgs) -> anyhow::Result<ExitCode> {
     let uses_grant = args.headers.is_empty();
     let server = if args.command.is_empty() {
@@ -108,7 +126,10 @@ pub(super) fn run(mut args: CallArgs) -> anyhow::Result<ExitCode> {
         ErrorKind::Credentials if uses_grant => anyhow!("the token is missing, wrong, expired or revoked, or not for this server: see --token-file"),
         _ => anyhow!(error.detail),
     })?;
-    let result: Value = serde_json::from_slice(&result).context("the result cannot be read")?;
+    let mut result = serde_json::from_slice(&result).context("the result cannot be read")?;
+    if take_note(&mut result) {
+        remark!("{PLACEHOLDER_NOTE}");
+    }
     let read = ToolResult::of(&result);
     match args.json {
         true => status::print_json(&result)?,

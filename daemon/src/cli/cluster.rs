@@ -10,6 +10,7 @@ use super::{new_file, status::Gateway};
 use crate::settings::ClusterSettings;
 use anyhow::{Context as _, bail, ensure};
 use clap::ValueEnum;
+use proto::admin::troubles::Trouble;
 use proto::{
     admin::members::{AcceptClock, Forget, GetCluster, NewToken, Remove, Snapped, Snapshot, Token},
     command::Role,
@@ -162,11 +163,10 @@ pub fn run(args: ClusterArgs) -> anyhow::Result<ExitCode> {
         Command::Token { role, ttl, out } => token(gateway, role, ttl.0, out.as_deref())?,
         Command::Status { strict } => {
             let cluster = gateway.show(&GetCluster {}, show::text)?;
+            let nodes = cluster.fleet.as_ref();
             let is_troubled = strict
-                && cluster
-                    .fleet
-                    .as_ref()
-                    .is_none_or(|fleet| !fleet.problems().is_empty());
+                && (nodes.is_none_or(|fleet| !fleet.problems().is_empty())
+                    || cluster.troubles.iter().any(Trouble::fails_strict));
             return Ok(ExitCode::from(u8::from(
                 cluster.problem.is_some() || is_troubled,
             )));

@@ -2,7 +2,10 @@
 
 use super::{DEFAULT_CONFIG, service};
 use crate::{
-    admin::running::{self, GatewayNote, Starting},
+    admin::{
+        running::{self, GatewayNote, Starting},
+        stopped_gateways,
+    },
     config,
     protect::overview,
 };
@@ -18,7 +21,8 @@ use std::{
 pub(super) fn reads_protected() -> bool {
     static CHOSEN: OnceLock<bool> = OnceLock::new();
     *CHOSEN.get_or_init(|| {
-        let is_chosen = !crate::sys::HAS_GATEWAY || overview::is_in_use() && !expects_gateway();
+        let is_chosen = !crate::sys::HAS_GATEWAY
+            || overview::is_in_use() && !expects_gateway() && !has_stopped_gateway();
         if is_chosen {
             remark!("No gateway is configured or running. Using the state of `tollgate protect`.");
         }
@@ -34,6 +38,27 @@ fn expects_gateway() -> bool {
         || service::is_installed()
         || Starting::wait(&default)
         || !running::elsewhere().is_empty()
+}
+
+/// A monitor of a gateway must fail when that has stopped, even if its user also runs `protect`.
+fn has_stopped_gateway() -> bool {
+    let stopped = stopped_gateways::any().inspect(|(configuration, link)| {
+        remark!(
+            "The gateway of {} is stopped. For your protected servers, add --wrap. If that gateway is gone for good, delete {}.",
+            configuration.display(),
+            link.display()
+        );
+    });
+    stopped.is_some()
+}
+
+/// The socket of the gateway that has started with this file, whatever the file says by now.
+pub(super) fn socket_of(configuration: &Path) -> Option<PathBuf> {
+    let mut all = running::elsewhere();
+    all.push(config::default_admin_socket());
+    let is_meant = |note: GatewayNote| note.config.is_some() && note.is_of(configuration);
+    all.into_iter()
+        .find(|socket| GatewayNote::read(socket).is_some_and(is_meant))
 }
 
 /// The admin socket. It is chosen once, so that all requests of a command go to the same gateway.

@@ -1,7 +1,7 @@
 //! `tollgate serve`
 
 use crate::{
-    admin::running::Starting,
+    admin::{running::Starting, stopped_gateways},
     config::{self, Loaded, watch::Seen},
     hash, logs,
     server::{MainThread, Server, Source},
@@ -75,6 +75,7 @@ pub fn run(args: ServeArgs) -> anyhow::Result<ExitCode> {
     server
         .run_on(main, stop, || {
             drop(starting);
+            stopped_gateways::note(&args.config);
             for (address, listener) in addresses.iter().zip(&listeners) {
                 let scheme = if listener.tls.is_some() {
                     "https"

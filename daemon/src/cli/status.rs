@@ -13,7 +13,9 @@ use proto::{
     admin::{
         Binding, GetStatus, GetView, NodeStatus, ReachedBound, Reload, Status, View,
         control::{ClusterView, kind_word},
+        nodes::GetNode,
         sentences::problem_line,
+        troubles::TroubleKind,
     },
     command::Role,
     time::span,
@@ -31,10 +33,37 @@ pub struct StatusArgs {
     /// Show your protected servers, even if there is a gateway
     #[arg(long, conflicts_with_all = ["socket", "config", "admin_url", "view"])]
     wrap: bool,
+    /// Only say whether the gateway serves, as /readyz does: for a container's health check
+    #[arg(long, conflicts_with_all = ["view", "wrap"])]
+    ready: bool,
+}
+
+/// The troubles for which the text has lines of its own, made from other fields of the status.
+#[rustfmt::skip]
+const SHOWN_IN_PLACE: [TroubleKind; 13] = {
+    use proto::admin::troubles::*;
+    [
+        AUDIT, NO_LEADER, CLOCK_WAITS, RELOAD, RESTART, INACTIVE, COMMAND, FAILING_DISK, SLOW_DISK,
+        USED_UP, LOST_QUOTA, ISSUER, DECIDER,
+    ]
+};
+
+/// A rejected reload or a broken file must not make a supervisor replace a gateway that serves.
+fn report_readiness(gateway: &Gateway) -> anyhow::Result<ExitCode> {
+    let running = gateway.config_path().and_then(super::nearby::socket_of);
+    let node = (running.map(Gateway::at).as_ref().unwrap_or(gateway)).call(&GetNode::default())?;
+    gateway.print(&node, |node| match &node.unready {
+        Some(why) => format!("not ready: {}\n", plain(why)),
+        None => "ready\n".to_owned(),
+    })?;
+    Ok(ExitCode::from(u8::from(node.unready.is_some())))
 }
 
 /// Runs `tollgate status`: 1 when the gateway is not ready, or rejected its last reload.
 pub fn run(args: StatusArgs) -> anyhow::Result<ExitCode> {
+    if args.ready {
+        return report_readiness(&args.gateway);
+    }
     if args.wrap || args.gateway.reads_protected() {
         let status = overview::Protection::read(WRAP_CHECKS)?;
         args.gateway.print(&status, protection_text)?;
@@ -71,7 +100,12 @@ pub fn run(args: StatusArgs) -> anyhow::Result<ExitCode> {
         let bounds: String = bounds
             .map(|bound| bound_text(bound, clock::now().unix_ms))
             .collect();
+        let troubles = status.troubles.iter();
+        let troubles = troubles.filter(|own| !SHOWN_IN_PLACE.iter().any(|kind| own.is(*kind)));
+        let troubles =
+            troubles.map(|own| format!("trouble   {}: {}\n", own.title(), plain(&own.text)));
         status_text(status)
+            + &troubles.collect::<String>()
             + &bounds
             + &issuers
             + &super::stop::status_text(&status.stops)
@@ -360,6 +394,7 @@ mod tests {
             used_up: None,
             lost: Vec::new(),
             bounds_reached: Vec::new(),
+            troubles: Vec::new(),
             audit: AuditStatus {
                 ready: true,
                 problem: None,
@@ -402,6 +437,7 @@ mod tests {
             gateway,
             view: false,
             wrap: false,
+            ready: false,
         })
         .unwrap_err();
         assert!(

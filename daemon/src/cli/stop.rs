@@ -5,6 +5,7 @@ use super::{
     table::{plain, table},
 };
 use crate::config::units::HumanDuration;
+use proto::admin::GetStatus;
 use proto::admin::stop::{Confirmed, GetStops, PutStop, Resume, Stop, StopScope, Stops};
 use std::process::ExitCode;
 
@@ -211,6 +212,13 @@ fn list(gateway: &Gateway, filter: Option<&str>) -> anyhow::Result<ExitCode> {
     let mut all = gateway.call(&GetStops {})?;
     let unmatched = super::filter::narrow(&mut all.stops, filter, |stop| [stop.target.clone()]);
     gateway.print(&all, |all| unmatched.unwrap_or_else(|| list_text(all)))?;
+    let control = gateway
+        .call(&GetStatus {})
+        .ok()
+        .and_then(|status| status.control);
+    if control.is_some_and(|own| own.age_ms.is_none_or(|ms| ms > own.age_ms_max)) {
+        remark!("No leader of the cluster has replied to this node lately: this may be old.");
+    }
     Ok(ExitCode::SUCCESS)
 }
 

@@ -7,7 +7,9 @@
 
 pub mod given_secrets;
 pub(crate) mod grant_entry;
+pub(crate) mod hidden_grants;
 pub(crate) mod inline_secrets;
+pub(crate) mod kept_revocations;
 mod print;
 pub mod raw;
 mod resolve;
@@ -59,6 +61,9 @@ pub struct Loaded {
     /// What its comments say of the grants that have moved: see [`grant_entry::moved`].
     pub(crate) moved_grants: Vec<serde_json::Value>,
     pub(crate) server_files: ServerFiles,
+    pub(crate) revocations: kept_revocations::Revocations,
+    /// The file has nothing but comments.
+    pub(crate) is_empty: bool,
     /// The `cluster.commands_from_cluster` that is in force, which no reload changes.
     allows_stored_commands: bool,
     /// It was loaded by [`load_for_review`], and cannot serve.

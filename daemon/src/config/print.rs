@@ -331,6 +331,7 @@ fn grants(view: &View) -> Vec<raw::Grant> {
                 )
             });
             raw::Grant {
+                rank: None,
                 access: None,
                 id: at(grant.id.to_string()),
                 label: grant.label.as_ref().map(|label| at(label.to_string())),

@@ -31,8 +31,8 @@ impl Seen {
         let look = Look::content(content);
         Self { path, look }
     }
-    /// A file that could not be read.
-    pub(super) fn unread(path: PathBuf) -> Self {
+    /// A file that was not read, or could not be.
+    pub(crate) fn unread(path: PathBuf) -> Self {
         let look = Look::at(&path);
         Self { path, look }
     }

@@ -37,7 +37,7 @@ pub(super) fn decision(line: &AuditLine) -> Markup {
         },
         (Some("deny"), Some("approval")) => match other(line, "consent") {
             Some("refused") => ui::state(Tone::Bad, "refused"),
-            Some("open") => ui::state(Tone::Warn, "asked"),
+            _ if is_waiting(line) => ui::state(Tone::Warn, "waiting"),
             _ => ui::state(Tone::Warn, "not approved"),
         },
         (Some("deny"), _) => ui::state(Tone::Bad, "denied"),
@@ -52,6 +52,11 @@ pub(super) fn decision(line: &AuditLine) -> Markup {
         (Some(word), _) => ui::state(Tone::Plain, word),
         (None, _) => ui::state(Tone::Plain, &line.event),
     }
+}
+
+/// Whether its approval was still open when the request ended.
+fn is_waiting(line: &AuditLine) -> bool {
+    other(line, "consent").map_or(other(line, "approval").is_some(), |own| own == "open")
 }
 
 /// The tool, resource or prompt that was asked for, or else what the line is about.
@@ -100,10 +105,12 @@ pub(super) fn why(line: &AuditLine) -> String {
         (Some("session_ended"), _) if is_allowed && line.method.is_none() => String::new(),
         (Some("approval"), Some("refused")) => return "A person said no.".to_owned(),
         (Some("approval"), Some("expired")) => return "Nobody answered in time.".to_owned(),
-        (Some(code), _) => match other(line, "message").filter(|_| code == "rule") {
-            Some(message) => format!("{}.", message.trim_end_matches('.')),
-            None => reasons::sentence(code, line.rule.as_deref().unwrap_or_default()),
-        },
+        (Some(code), _) => {
+            match other(line, "message").filter(|_| matches!(code, "rule" | "limit")) {
+                Some(message) => format!("{}.", message.trim_end_matches('.')),
+                None => reasons::sentence(code, line.rule.as_deref().unwrap_or_default()),
+            }
+        }
         (None, _) => other(line, "detail").unwrap_or_default().to_owned(),
     };
     let decision = line.decision.as_deref();
@@ -135,6 +142,10 @@ mod tests {
             (
                 json!({ "code": "approval", "consent": "open" }),
                 "It needs a person's",
+            ),
+            (
+                json!({ "code": "limit", "message": "Limit of 3 per day reached (grant)." }),
+                "Limit of 3 per day",
             ),
             (
                 json!({ "code": "mask", "rule": "(placeholder)" }),

@@ -17,10 +17,10 @@ use maud::{Markup, html};
 use proto::{
     admin::{
         Counter, GetLimits, GetStatus, Limits, Reload, Status,
-        control::kind_word,
         members::{
             AcceptClock, Cluster, GetCluster, Member, NewToken, OpenWindows, Remove, Snapshot,
         },
+        troubles::{self, Trouble},
     },
     command::Role,
 };
@@ -87,34 +87,27 @@ async fn show(visit: Visit) -> Reply {
 }
 
 fn problems(visit: &Visit, state: &Cluster, status: &Status) -> Markup {
-    let problem = |tone, title: &str, why: &str| {
-        ui::notice(tone, html! { b { (title) " " } (ui::message(why)) })
-    };
-    let led = state.led.as_ref();
-    let members = led.iter().flat_map(|led| &led.members);
-    let unheard: Vec<_> = members
-        .filter(|member| is_unheard(member))
-        .map(|member| &*member.name)
-        .take(ROWS)
+    // This node's own troubles have notices of their own, and so have the voters that are not heard.
+    let members = state.led.iter().flat_map(|led| &led.members);
+    let offline: Vec<_> = members
+        .filter(|own| is_unheard(own) && own.role == Role::Voter)
         .collect();
-    // This node's own troubles have notices of their own.
     let mut others = state.fleet.clone().unwrap_or_default();
     others.nodes.retain(|node| node.node != state.node);
-    others
-        .unheard
-        .retain(|node| !unheard.contains(&&*node.node));
-    let fleet_problems = others.problems();
+    (others.unheard).retain(|node| offline.iter().all(|own| own.name != node.node));
+    let is_trouble = |warning: &&String| {
+        status
+            .troubles
+            .iter()
+            .any(|own| warning.contains(&own.text))
+    };
     html! {
-        @if !unheard.is_empty() {
-            (problem(Tone::Warn, "Not heard by the leader:", &format!("{}. Quota is leased only while most voters run. Start such a node again, or remove it if it is lost for good.", unheard.join(", "))))
-        }
-        @if let Some(why) = &state.problem { (problem(Tone::Bad, "No quota can be leased:", why)) }
-        @for (title, sentence) in fleet_problems.iter().take(PROBLEMS_MAX) { (problem(Tone::Warn, &format!("{title}:"), sentence)) }
-        @if let Some(why) = &status.reload_error { (problem(Tone::Bad, "The last reload has a problem:", why)) }
-        @if !status.audit.ready { (problem(Tone::Bad, "Calls are rejected:", status.audit.problem.as_deref().unwrap_or("the audit trail cannot be written."))) }
-        @if let Some(why) = led.and_then(|led| led.clock_problem.as_ref()) {
-            (problem(Tone::Bad, "The leader's clock is not trusted:", why))
-            @if visit.may::<AcceptClock>() {
+        @for trouble in &status.troubles {
+            @match status.reload_error.as_ref().filter(|_| trouble.is(troubles::RELOAD)) {
+                Some(all_errors) => (notice(&troubles::RELOAD.with(all_errors))),
+                None => (notice(trouble)),
+            }
+            @if trouble.is(troubles::CLOCK_WAITS) && visit.may::<AcceptClock>() {
                 div { (Confirm {
                     id: "accept-clock",
                     verb: "Accept the time",
@@ -124,14 +117,7 @@ fn problems(visit: &Visit, state: &Cluster, status: &Status) -> Markup {
                     fields: html! { (visit.token()) (visit.return_here()) },
                 }) }
             }
-        }
-        @for lost in &status.lost {
-            @let title = if lost.ended { "Quota was lost with a node:" } else { "A silent node holds quota:" };
-            (problem(Tone::Warn, title, &format!("no call can use what {} had, until {} at the latest.", lost.node, lost.end)))
-        }
-        @if let Some(used_up) = &status.used_up {
-            (problem(Tone::Warn, "Windows count as used up:", &format!("{} limits deny calls until {} at the latest.", used_up.limits, used_up.end)))
-            @if visit.may::<OpenWindows>() {
+            @if trouble.is(troubles::USED_UP) && visit.may::<OpenWindows>() {
                 div { (Confirm {
                     id: "open-windows",
                     verb: "Open them",
@@ -142,14 +128,25 @@ fn problems(visit: &Visit, state: &Cluster, status: &Status) -> Markup {
                 }) }
             }
         }
-        @for conflict in led.iter().flat_map(|led| &led.conflicts).take(5) {
-            (problem(Tone::Warn, "Nodes define a limit differently:", &format!("the smallest maximum of `{}` applies.", conflict.limit)))
+        @for (title, sentence) in others.problems().iter().take(PROBLEMS_MAX) {
+            (ui::notice(Tone::Warn, html! { b { (title) ": " } (ui::message(sentence)) }))
         }
-        @for found in status.control.iter().flat_map(|control| &control.unresolved).take(5) {
-            (problem(Tone::Warn, "Not active on this node:", &format!("the {} `{}`. {}", kind_word(found.kind), found.name, found.why.join("\n"))))
+        @for warning in status.warnings.iter().filter(|own| !is_trouble(own)).take(5) {
+            (ui::notice(Tone::Warn, ui::message(warning)))
         }
-        @for warning in status.warnings.iter().take(5) { (ui::notice(Tone::Warn, ui::message(warning))) }
     }
+}
+
+pub(super) fn notice(trouble: &Trouble) -> Markup {
+    let tone = if trouble.fails_strict() {
+        Tone::Bad
+    } else {
+        Tone::Warn
+    };
+    ui::notice(
+        tone,
+        html! { b { (trouble.title()) ": " } (ui::message(&trouble.text)) },
+    )
 }
 
 fn figures(state: &Cluster, status: &Status) -> Markup {
@@ -202,6 +199,7 @@ fn members(visit: &Visit, state: &Cluster, listing: &Listing) -> Markup {
                 td {
                     (member_state(member))
                     @if report.is_some_and(|own| own.unready.is_some()) { " " (ui::badge(Tone::Bad, "not ready")) }
+                    @else if member.has_failing_disk { " " (ui::badge(Tone::Bad, "disk fails")) }
                     @else if report.is_some_and(|own| !own.troubles.is_empty()) { " " (ui::badge(Tone::Warn, "in trouble")) }
                 }
                 td.wide { (role(member.role)) @if let Some(own) = report { span.muted { ", " (ui::text(&own.release)) } } }

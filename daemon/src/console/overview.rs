@@ -20,6 +20,7 @@ use proto::{
         servers::{GetHealth, HealthList, HealthState},
         stop::StopScope,
         trail::{AuditPage, GetAudit},
+        troubles::{RELOAD, RESTART},
     },
     control::Kind,
 };
@@ -83,6 +84,10 @@ async fn show(visit: Visit) -> Reply {
         .filter(|health| health.changed_definitions > 0)
         .collect();
     let body = html! {
+        // Every page has a banner for the files.
+        @for trouble in visit.api.troubles().iter().filter(|own| !own.is(RELOAD) && !own.is(RESTART)).take(ROWS) {
+            (super::nodes::notice(trouble))
+        }
         @for health in changed.iter().take(ROWS) { (servers::changes::notice(&visit, health)) }
         @if changed.len() > ROWS {
             (ui::notice(Tone::Warn, html! { (changed.len()) " servers have changed definitions. " (link("servers", "All servers")) }))

@@ -173,6 +173,11 @@ impl ViewBuilder {
         self.policies.get(name)?.value.as_deref()
     }
 
+    /// The rank of a stored grant as it was last read.
+    pub(super) fn rank(&self, id: &str) -> Option<u32> {
+        self.grants.get(id)?.value.as_ref()?.rank
+    }
+
     /// Files that servers of the cluster refer to.
     pub(super) fn seen(&self) -> Vec<Seen> {
         let seen = self.servers.values().flat_map(|cached| &cached.seen);
@@ -232,6 +237,7 @@ impl ViewBuilder {
         if !replaced.is_empty() {
             grants.retain(|_, grant| grant.revoked || !replaced.contains(&*grant.id));
         }
+        let mut ranked = Vec::new();
         for resource in control.iter(Kind::Grant) {
             let Some(cached) = self.grants.get(&resource.name).cloned() else {
                 continue;
@@ -250,7 +256,9 @@ impl ViewBuilder {
                 failures.add(resource, (!copy.revoked).then(|| ENDED_BY_FILE.to_owned()));
                 continue;
             }
-            let double = files.has(Kind::Grant, &resource.name) && copy.is_none();
+            let double = files.has(Kind::Grant, &resource.name)
+                && copy.is_none()
+                && !deleted.contains(&*resource.name);
             if double {
                 failures.add(resource, [in_both(resource)]);
             }
@@ -273,10 +281,13 @@ impl ViewBuilder {
             let bound = self.bind(resource, grant, barred, &resources);
             failures.add(resource, bound.why.iter().cloned());
             for token in &bound.tokens {
-                people.extend(grant.who.as_ref().map(|_| token.0));
+                ranked.extend(grant.who.as_ref().map(|_| (grant.rank, token.0)));
                 insert(&mut grants, token.clone(), resource, control, &mut failures);
             }
         }
+        // Grants of the same rank, and those without one, keep the order of their names.
+        ranked.sort_by_key(|(rank, _)| rank.unwrap_or(u32::MAX));
+        people.extend(ranked.into_iter().map(|(_, key)| key));
 
         let origin = |policy: &str| match files.has(Kind::Policy, policy) {
             true => DefinedIn::File,
@@ -346,12 +357,6 @@ impl ViewBuilder {
             self.file_ends.would_revive(files, grant) && !self.file_ends.would_revive(before, grant)
         });
         errors.extend(revived.map(|grant| format!("error: the files have ended the grant `{0}`, and cannot revive it: run `tollgate grant revoke {0}` first", grant.id)));
-        let returned = &self.deleted_entries(files) - &self.deleted_entries(before);
-        errors.extend(
-            returned
-                .into_iter()
-                .map(|id| format!("error: {}", deleted_entry(id))),
-        );
         errors.sort_unstable();
         if errors.is_empty() {
             Ok(())
@@ -361,7 +366,7 @@ impl ViewBuilder {
     }
 
     /// The ids of the entries whose grants have moved and are no longer stored.
-    fn deleted_entries<'f>(&self, files: &'f Loaded) -> BTreeSet<&'f str> {
+    pub(super) fn deleted_entries<'f>(&self, files: &'f Loaded) -> BTreeSet<&'f str> {
         let mut ids = self.file_ends.moved_entries(files);
         for left in self.leftovers(files) {
             ids.remove(left.id);

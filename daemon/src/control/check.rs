@@ -5,7 +5,7 @@ use super::{
     imported,
 };
 use crate::{
-    config::{self, FileProblem, Loaded, PATTERN_BYTES_MAX, Surroundings, resource},
+    config::{self, FileProblem, Loaded, PATTERN_BYTES_MAX, Surroundings, hidden_grants, resource},
     view::{Grant, Server, Unresolved, View},
 };
 use proto::{
@@ -161,7 +161,13 @@ pub(super) fn check_changes(
     }
     let approvers = approvers.into_iter().map(|why| format!("warning: {why}"));
     let warnings = unmatched.chain(approvers).map(Remark::warning);
-    Ok(remarks.chain(warnings).collect())
+    let is_changed = |grant: &Grant| changed.contains(&(Kind::Grant, &*grant.id));
+    let hidden = hidden_grants::notes(&after, is_changed, |id| builder.rank(id));
+    let notes = hidden.into_iter().map(|(id, note)| Remark {
+        severity: Severity::Note,
+        line: format!("{}: note: {note}", resource::place(Kind::Grant, id)),
+    });
+    Ok(remarks.chain(warnings).chain(notes).collect())
 }
 
 /// Why a revocation would match nobody. A stored grant may go on naming an issuer that has been removed.

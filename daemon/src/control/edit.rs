@@ -78,6 +78,11 @@ pub fn amend(body: &[u8], change: &Amend) -> Result<Vec<u8>, WriteError> {
     if let Some(label) = &change.label {
         document.insert("label".into(), json!(label));
     }
+    match change.rank {
+        None => {}
+        Some(0) => drop(document.shift_remove("rank")),
+        Some(rank) => drop(document.insert("rank".into(), json!(rank))),
+    }
     match change.expires.as_deref() {
         None => {}
         Some("never") => {

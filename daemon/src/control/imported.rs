@@ -8,7 +8,11 @@
 //! without that key still needs its entry.
 
 use crate::{
-    config::{GrantDocument, Loaded, grant_entry::GrantEntry, resource::GENERATION},
+    config::{
+        GrantDocument, Loaded,
+        grant_entry::GrantEntry,
+        resource::{APPLIED, GENERATION},
+    },
     view::{DefinedIn, Grant, View},
 };
 use proto::{
@@ -84,9 +88,18 @@ impl Leftover<'_> {
         let terms = |entry| document(entry, &["expires", "revoked"]);
         let is_needed_back =
             self.has_token && *self.id == *self.stored.id && lacks_entry(before, self.stored);
-        !self.entry.revoked
-            && !is_needed_back
-            && before.grant_places.get(self.id).map(terms) != Some(terms(self.entry))
+        let now = terms(self.entry);
+        let is_edited = match before.grant_places.get(self.id) {
+            Some(former) => terms(former) != now,
+            // A deployment brings back the entry that the gateway has removed.
+            None if self.has_token && *self.id == *self.stored.id => {
+                let mut notes = before.moved_grants.iter();
+                let note = notes.rfind(|note| note["id"] == self.id);
+                note.is_some_and(|note| note.get("servers") != now.get("servers"))
+            }
+            None => true,
+        };
+        !self.entry.revoked && !is_needed_back && is_edited
     }
 }
 
@@ -99,7 +112,7 @@ pub(super) fn lacks_entry(files: &Loaded, stored: &GrantDocument) -> bool {
 /// Gives a grant's new document the keys of the present one that the gateway has written.
 pub(super) fn inherit(present: &Object, new: &mut Object) {
     new.shift_remove(GENERATION);
-    for key in ["replaces", "moved", GENERATION] {
+    for key in ["replaces", "moved", APPLIED, GENERATION] {
         if let Some(value) = present.get(key) {
             new.insert(key.to_owned(), value.clone());
         }

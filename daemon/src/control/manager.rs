@@ -3,6 +3,7 @@
 //! A view's limits are defined at the ledger before it takes effect. What it takes away does not wait for that: grants
 //! that are revoked or gone are refused at once, also while the ledger cannot be reached.
 
+mod certificates;
 mod files;
 mod meanwhile;
 mod record;
@@ -22,7 +23,7 @@ use crate::{
     limiter::{DefineError, Limiter},
     metrics::Metrics,
     settings::Settings,
-    tls::ListenerTls,
+    tls::{ListenerTls, validity::Validity},
     view::{ActiveView, Server, View},
 };
 use arc_swap::{ArcSwap, ArcSwapOption};
@@ -35,7 +36,7 @@ use proto::{
 use std::{
     collections::{BTreeMap, HashSet},
     path::PathBuf,
-    sync::Arc,
+    sync::{Arc, Mutex},
     time::{Duration, Instant},
 };
 use tokio::{
@@ -102,6 +103,8 @@ pub struct ReloadState {
     files: ArcSwapOption<Loaded>,
     /// The ends that only this node's files give to stored grants, by the grants' ids.
     pub(crate) file_ends: ArcSwap<BTreeMap<String, FileEnd>>,
+    /// The file and the life of the certificate that each listener serves.
+    pub(crate) certificates: Mutex<BTreeMap<usize, (String, Validity)>>,
 }
 
 impl ReloadState {
@@ -218,6 +221,8 @@ impl ViewManager {
             }
         };
         self.activate(view);
+        self.keep_revocations();
+        self.renew_certificates();
         self.confirm_first().await;
         self.targets.metrics.reloaded(true, self.revision);
         Ok(())
@@ -308,6 +313,9 @@ impl ViewManager {
             return Err("the gateway is stopping".into());
         };
         self.seen.0 = seen;
+        if !outcome.as_ref().is_ok_and(|loaded| !loaded.is_empty) {
+            self.seen.0.extend(self.seen_certificates());
+        }
         self.update_watcher().await;
         self.cause = cause;
         let tried = match outcome {
@@ -326,6 +334,7 @@ impl ViewManager {
             }
             Err(failed) => {
                 let why = failed.why();
+                self.renew_certificates();
                 self.reloaded(Some(&why));
                 tracing::error!(
                     cause,
@@ -571,6 +580,7 @@ impl ViewManager {
         let ends = self.builder.file_ends.unstored();
         targets.reload_state.file_ends.store(ends.into());
         let (control, unresolved) = (view.control, view.unresolved.len());
+        targets.metrics.set_servers(view.servers.keys().cloned());
         self.revision = targets.views.activate(Arc::new(view));
         targets.metrics.view(self.revision, control, unresolved);
         (targets.sweep_sessions)(clock::now());

@@ -3,7 +3,10 @@
 //! A folder has no tokens, not even their hashes. It can therefore never bring back a token that was rotated away or whose
 //! grant was deleted, whichever commit is applied. A revoked grant is never deleted, and changes only to revoke more people.
 
-use crate::{clock, config::resource::place};
+use crate::{
+    clock,
+    config::resource::{APPLIED, place},
+};
 use proto::{
     admin::{
         control::{Document, kind_word},
@@ -85,7 +88,15 @@ pub fn plan(
             !files.contains_key(&(kind, stored.name.as_str()))
                 && (kind != Kind::Grant || stored_object(stored).is_some_and(|o| !is_revoked(&o)))
         };
-        let extra: Vec<&Resource> = control.iter(kind).filter(is_extra).collect();
+        let extra = control.iter(kind).filter(is_extra);
+        let (imported, extra): (Vec<&Resource>, Vec<_>) =
+            extra.partition(|own| prune && is_only_imported(own));
+        if let [Resource { name, .. }, ..] = &imported[..] {
+            plan.remarks.push(format!(
+                "note: imported grants that no folder has had are kept: {}, such as `{name}`. `tollgate grant delete` deletes one",
+                imported.len()
+            ));
+        }
         let (word, count) = (kind_word(kind), extra.len());
         let Some(Resource { name: first, .. }) = extra.first() else {
             continue;
@@ -128,6 +139,14 @@ pub fn plan(
         .partition_point(|(action, change)| rank(*action, change.kind) == 0);
     plan.changes.splice(first_put..first_put, guards);
     Ok(plan)
+}
+
+/// A command that changes an imported grant stores it, which does not hand it over to a folder.
+fn is_only_imported(stored: &Resource) -> bool {
+    let grant = (stored.kind == Kind::Grant)
+        .then(|| stored_object(stored))
+        .flatten();
+    grant.is_some_and(|own| own.contains_key("replaces") && !own.contains_key(APPLIED))
 }
 
 /// New servers are put before the sets that name them. Until a set's own change is made, its old patterns would cover them, so
@@ -248,6 +267,9 @@ fn change_of(
             }
             Some(present) => {
                 super::imported::inherit(present, &mut wanted);
+                if wanted.contains_key("replaces") && !is_revoked(&wanted) {
+                    wanted.insert(APPLIED.into(), true.into());
+                }
                 let tokens = present.iter().filter(|(key, _)| is_token_key(key));
                 wanted.extend(tokens.map(|(key, value)| (key.clone(), value.clone())));
                 if is_revoked(&wanted) {

@@ -2,7 +2,11 @@
 //! acknowledged when committed.
 
 use super::{Objection, ReloadState, ViewRequest, imported, plan::has_who};
-use crate::{clock, config::resource::GENERATION, view::ActiveView};
+use crate::{
+    clock,
+    config::resource::{APPLIED, GENERATION},
+    view::ActiveView,
+};
 use cluster::{
     handle::{Error, Handle, OperateResult},
     wire::Operate,
@@ -16,7 +20,7 @@ use proto::{
 use serde_json::{Map, Value};
 use std::{cell::RefCell, sync::Arc, time::Duration};
 use tokio::{
-    sync::{mpsc, oneshot},
+    sync::{OnceCell, mpsc, oneshot},
     time::{sleep, timeout},
 };
 
@@ -32,6 +36,8 @@ const CHANGE_BYTES: usize = 24;
 const TRIES: usize = 4;
 /// Nodes that know these rules also know a grant's keys `moved` and `generation`.
 const OWN_KEYS_RULES: u32 = 7;
+/// The same for `rank` and `applied`.
+const RANK_RULES: u32 = 8;
 
 pub struct Writer<'a> {
     pub cluster: &'a Handle,
@@ -40,6 +46,8 @@ pub struct Writer<'a> {
     pub reloads: &'a ReloadState,
     /// The operator, as it is replicated.
     pub by: String,
+    /// The rules that every node knows. A folder with many grants asks for them once.
+    pub(crate) common_rules: OnceCell<u32>,
 }
 
 /// Why nothing was written, or may have been.
@@ -185,15 +193,28 @@ impl Writer<'_> {
             if new.get("revoked") == Some(&Value::Bool(true)) {
                 // A revocation needs no entry anyway, and earlier releases must understand it.
                 new.shift_remove("moved");
-            } else if has_entry && self.do_all_know_own_keys().await? {
+            } else if has_entry && self.do_all_know(OWN_KEYS_RULES).await? {
                 new.insert("moved".into(), true.into());
             }
         } else if present.is_none()
             && !has_who(&new)
             && (control.knows(Kind::Grant, id) || self.views.had_grant(id))
-            && self.do_all_know_own_keys().await?
+            && self.do_all_know(OWN_KEYS_RULES).await?
         {
             new.insert(GENERATION.into(), control.version().into());
+        }
+        let has_rank = new.keys().any(|key| key.eq_ignore_ascii_case("rank"));
+        let is_revoked = new.get("revoked") == Some(&Value::Bool(true));
+        if (has_rank || new.contains_key(APPLIED))
+            && !is_revoked
+            && !self.do_all_know(RANK_RULES).await?
+        {
+            if has_rank {
+                return Err(WriteError::Unfit(format!(
+                    "the grant `{id}` has a `rank`, which a node of an earlier release would ignore: upgrade all nodes first"
+                )));
+            }
+            new.shift_remove(APPLIED);
         }
         if new != written {
             change.body = Some(Value::Object(new).to_string().into_bytes().into());
@@ -201,12 +222,23 @@ impl Writer<'_> {
         Ok(())
     }
 
+    /// Whether a grant that takes a deleted one's id gets counters of its own.
+    pub(crate) async fn gives_generations(&self) -> Result<bool, Error> {
+        self.do_all_know(OWN_KEYS_RULES).await
+    }
+
     /// The cluster's rules say nothing of its lease clients, which read the grants too.
-    async fn do_all_know_own_keys(&self) -> Result<bool, Error> {
-        let members = self.cluster.status().await?.members;
-        let mut clients = members.iter().filter(|member| member.role == Role::Client);
-        let do_clients_know = clients.all(|client| client.rules_max >= OWN_KEYS_RULES);
-        Ok(do_clients_know && self.cluster.has_rules(OWN_KEYS_RULES).await?)
+    async fn do_all_know(&self, rules: u32) -> Result<bool, Error> {
+        let ask = async || {
+            let status = self.cluster.status().await?;
+            let clients = status.members.iter().filter(|own| own.role == Role::Client);
+            Ok::<_, Error>(
+                clients
+                    .map(|own| own.rules_max)
+                    .fold(status.rules_version, u32::min),
+            )
+        };
+        Ok(*self.common_rules.get_or_try_init(ask).await? >= rules)
     }
 
     async fn write(

@@ -94,6 +94,7 @@ impl Gateway {
         spawn_local(admin::leftovers::watch(state.clone()));
         spawn_local(admin::file_ends::store(state.clone()));
         spawn_local(admin::nodes::export_digest(state.clone()));
+        spawn_local(admin::troubles::export(state.clone()));
         tasks.admin = Some(spawn_local(
             listeners.serve(state, tasks.admin_stop.subscribe()),
         ));

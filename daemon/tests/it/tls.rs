@@ -148,6 +148,34 @@ fn a_replaced_certificate_is_shown_to_the_next_connection_and_a_broken_one_is_no
 }
 
 #[test]
+fn a_renewed_certificate_is_served_while_the_configuration_is_broken() {
+    let (upstream, token, dir) = (upstream(), new_token(), tempfile::tempdir().unwrap());
+    write(dir.path(), &authority("first"));
+    let gate = Gate::start(&config(&upstream.url(), dir.path(), &token, ""));
+    for text in ["", "servers: [unclosed"] {
+        let rejections = || gate.log().matches("reload rejected").count();
+        let before = rejections();
+        std::fs::write(gate.path("tollgate.yaml"), text).unwrap();
+        eventually("the file is rejected", || rejections() > before);
+        let next = authority("next");
+        write(dir.path(), &next);
+        eventually("the new certificate is shown", || {
+            connect(&gate, &next, None).is_some()
+        });
+        assert!(support::ask(&gate, &["status", "--ready"]).status.success());
+        assert!(!support::ask(&gate, &["status"]).status.success());
+    }
+    let socket = gate.path("admin/admin.sock");
+    let mut admin = std::os::unix::net::UnixStream::connect(socket).unwrap();
+    let request = b"GET /metrics HTTP/1.1\r\nHost: localhost\r\n\r\n";
+    admin.write_all(request).unwrap();
+    let metrics = read_reply(&mut std::io::BufReader::new(admin))
+        .unwrap()
+        .text();
+    assert!(metrics.contains("\ntollgate_certificate_end_timestamp_seconds "));
+}
+
+#[test]
 fn a_listener_with_client_ca_lets_in_only_its_own_certificates() {
     let (upstream, token, dir) = (upstream(), new_token(), tempfile::tempdir().unwrap());
     let (server, clients, strangers) = (

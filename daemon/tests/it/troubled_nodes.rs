@@ -214,6 +214,48 @@ fn scheduled_backups_keep_the_newest_and_a_restart_makes_none() {
 }
 
 #[test]
+fn no_gauge_is_about_what_is_not_configured_and_no_stream_counts_as_a_call() {
+    let (server, token) = (upstream(), new_token());
+    let url = json!({ "url": server.url() });
+    let gate = Gate::start(&config(
+        &json!({ "s": url, "t": url }),
+        &json!({}),
+        &[&token],
+    ));
+    let mut client = gate.client("s", &token);
+    client.initialize("2025-11-25");
+    gate.client("t", &token).call("echo", json!({}));
+    let has = |line: &str| gate.metrics().lines().any(|own| own.starts_with(line));
+    let count = || {
+        let metrics = gate.metrics();
+        let mut lines = metrics.lines();
+        lines
+            .find(|own| own.starts_with("tollgate_request_seconds_count{server=\"s\"}"))
+            .map(str::to_owned)
+    };
+    gate.audit(2, |line| line["server"] == "s");
+    let before = count();
+    let mut stream = std::io::BufReader::new(open(gate.address));
+    std::io::Write::write_all(stream.get_mut(), &client.bytes("GET", &[], b"")).unwrap();
+    assert_eq!(read_head(&mut stream).unwrap().status, 200);
+    assert!(has("tollgate_in_flight{server=\"s\"} 0"));
+    drop(stream);
+    gate.audit(1, |line| line["verb"] == "GET");
+    assert_eq!(count(), before);
+
+    assert!(has("tollgate_in_flight{server=\"t\"}"));
+    gate.rewrite(&files(&server.url(), &token));
+    done(&gate, "reload");
+    for absent in [
+        "tollgate_in_flight{server=\"t\"}",
+        "tollgate_backup_last",
+        "tollgate_certificate",
+    ] {
+        assert!(!has(absent), "{absent}");
+    }
+}
+
+#[test]
 fn only_a_trusted_proxy_names_the_client() {
     let server = upstream();
     let token = new_token();

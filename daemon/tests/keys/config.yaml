@@ -1,7 +1,11 @@
 # Samples for daemon/src/cli/check/every_key, which explains these keys.
-harmless: [.grants.label, .log*, .runtimes, .telemetry*, .reload_interval, .baseline.audit_args, .grants.moved]
-# Only a stored grant has `replaces` or `moved: true`.
-fixed: [Grant.replaces]
+harmless: [
+  .grants.label, .log*, .runtimes, .telemetry*, .reload_interval, .baseline.audit_args, .grants.moved,
+  .bounds.*_timeout, .bounds.call_life, .bounds.drain_delay, .bounds.list_wait, .bounds.upstream_idle,
+  .cluster.backups*, .endpoints*, .audit.queue, .servers.*timeout, .servers.*list_ttl,
+]
+# Only a stored grant has `replaces`, `rank` or `moved: true`.
+fixed: [Grant.replaces, Grant.rank]
 values:
   address: ["127.0.0.1:7500"]
   certificate_sha256: ["sha256:9999999999999999999999999999999999999999999999999999999999999999"]

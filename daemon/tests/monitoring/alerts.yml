@@ -112,3 +112,32 @@ tests:
           - { labels: '{alertname="TollgateLimitsDiffer", job="t"}', value: 1 }
           - { labels: '{alertname="TollgateResourcesInactive", job="t"}', value: 1 }
           - { labels: '{alertname="TollgateBackupFailed", job="t"}', value: 1 }
+
+  - name: a trouble that no other metric shows fires when it lasts
+    interval: 15s
+    input_series:
+      - { series: 'tollgate_trouble{job="t", kind="restart"}', values: 0x40 1x280 }
+      - { series: 'tollgate_trouble{job="t", kind="command"}', values: 0x40 1x280 }
+      - { series: 'tollgate_trouble{job="t", kind="stops"}', values: 0x40 1x280 }
+      - { series: 'tollgate_trouble{job="t", kind="issuer"}', values: 0x40 1x280 }
+      - { series: 'tollgate_trouble{job="t", kind="decider"}', values: 0x40 1x280 }
+      - { series: 'tollgate_trouble{job="t", kind="certificate"}', values: 0x40 1x280 }
+      - { series: 'tollgate_trouble{job="t", kind="failing_disk"}', values: 0x40 1x280 }
+      - { series: 'tollgate_trouble{job="t", kind="used_up"}', values: 0x40 1x280 }
+      - { series: 'tollgate_trouble{job="t", kind="lost_quota"}', values: 0x40 1x280 }
+      - { series: 'tollgate_trouble{job="t", kind="stray"}', values: 0x40 1x280 }
+    promql_expr_test:
+      - { expr: *firing, eval_time: 10m, exp_samples: [] }
+      - expr: *firing
+        eval_time: 75m
+        exp_samples:
+          - { labels: '{alertname="TollgateRestartNeeded", job="t"}', value: 1 }
+          - { labels: '{alertname="TollgateCommandCannotStart", job="t"}', value: 1 }
+          - { labels: '{alertname="TollgateStopsNotStored", job="t"}', value: 1 }
+          - { labels: '{alertname="TollgateIssuerFailing", job="t"}', value: 1 }
+          - { labels: '{alertname="TollgateDeciderFailing", job="t"}', value: 1 }
+          - { labels: '{alertname="TollgateCertificateEnds", job="t"}', value: 1 }
+          - { labels: '{alertname="TollgateDiskFailing", job="t"}', value: 1 }
+          - { labels: '{alertname="TollgateWindowsUsedUp", job="t"}', value: 1 }
+          - { labels: '{alertname="TollgateQuotaLost", job="t"}', value: 1 }
+          - { labels: '{alertname="TollgateRemovedNodeMayServe", job="t"}', value: 1 }

@@ -2,7 +2,9 @@
 // It knows nothing but the URL. In the place of a browser it follows redirects, with COOKIES (`name=value; …`) to begin with.
 // SIGN_IN_QUERY is appended to the authorization URL, and SIGN_IN_METHOD is its token_endpoint_auth_method (default: none).
 // With SIGN_IN_CONSENT, that URL and the client's id get a PUT first, which is how one consents at Glewlwyd.
+// With SIGN_IN_SLEEPS, it waits for a line on standard input before each call but the first.
 // Prints one JSON line for each call: {"result": …}
+import { once } from "node:events";
 import { createRequire } from "node:module";
 import { join } from "node:path";
 
@@ -69,6 +71,7 @@ await first.finishAuth(modern ? kept.answer : kept.answer.get("code"));
 const client = newClient();
 await client.connect(newTransport());
 for (let call = 0; call < Number(calls); call++) {
+  if (call > 0 && process.env.SIGN_IN_SLEEPS) await once(process.stdin, "data");
   const result = await client.callTool({ name: "echo", arguments: {} });
   process.stdout.write(`${JSON.stringify({ result })}\n`);
 }

@@ -135,6 +135,31 @@ def check_clients() -> None:
     assert len(set(calls("people"))) == 1, "all clients are one person"
 
 
+def check_rotation() -> None:
+    """All clients sleep while Glewlwyd replaces its key, and wake within one pause between two fetches of the keys."""
+    variables = os.environ | {"SIGN_IN_SLEEPS": "1"}
+    sleepers = list[subprocess.Popen[str]]()
+    for era in ["legacy", "modern"] * 3:
+        command = ["node", str(PEERS / "sign_in.mjs"), era, ENDPOINT, session("alice", "alice's"), "2"]
+        sleeper = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, env=variables)
+        assert sleeper.stdout and "result" in sleeper.stdout.readline()
+        sleepers.append(sleeper)
+    cookie = session("admin", "password")
+    url = f"{PROVIDER}/api/mod/plugin/oidc"
+    plugin = json.load(send("GET", url, Cookie=cookie))
+    key = run("openssl", "genrsa", "2048")
+    plugin["parameters"] |= {"key": key, "cert": run("openssl", "rsa", "-pubout", stdin=key)}
+    send("PUT", url, plugin, Cookie=cookie)
+    send("PUT", f"{url}/reset", Cookie=cookie)
+    # A new client's token makes the gateway fetch the new key.
+    run("node", PEERS / "sign_in.mjs", "modern", ENDPOINT, session("alice", "alice's"), "1")
+    for sleeper in sleepers:
+        assert "result" in sleeper.communicate("\n", timeout=30)[0], "a client has not renewed its token"
+    refusals = (FOLDER / "tollgate.log").read_text().count('rule="signature"')
+    assert refusals >= len(sleepers), "the tokens of the former key were not refused"
+    print(f"ok: {len(sleepers)} clients that slept through a rotation of the key renew their tokens")
+
+
 def main() -> None:
     run("ip", "link", "set", "lo", "up")
     for name in [name for name in os.environ if re.fullmatch("(https?|all)_proxy", name, re.IGNORECASE)]:
@@ -161,6 +186,7 @@ def main() -> None:
     (FOLDER / "tollgate.yaml").write_text(json.dumps(config))
     gateway = start_gateway()
     check_clients()
+    check_rotation()
 
     def token(account: str, *more: str) -> str:
         return run("kubectl", "create", "token", account, *more).strip()

@@ -1,6 +1,7 @@
 //! Random changes of operators against a real gateway and a model. After each one, what every caller can do is probed from
 //! outside and must be what the model says. `TOLLGATE_MODEL_SEEDS` sets the number of runs.
 
+mod deployments;
 mod fleet;
 mod grants;
 mod in_cluster;

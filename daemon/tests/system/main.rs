@@ -19,6 +19,7 @@ mod neighbours;
 mod proof;
 mod remote;
 mod rules;
+mod scripts;
 mod shutdown;
 mod sign_in;
 mod slow_disks;

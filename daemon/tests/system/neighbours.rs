@@ -8,7 +8,7 @@ use std::{
 use support::{operator::Operator, *};
 use tempfile::TempDir;
 
-fn previous(release: &str) -> PathBuf {
+pub(crate) fn previous(release: &str) -> PathBuf {
     let top = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
     let path = top.join(format!("target/previous/{release}/tollgate"));
     assert!(

@@ -196,6 +196,16 @@ fn a_leader_whose_disk_hangs_hands_over_and_every_node_names_it_until_it_recover
             });
         }
     }
+    assert!(
+        !ask(&gates[0], &["cluster", "status", "--strict"])
+            .status
+            .success()
+    );
+    eventually("a monitor can see it", || {
+        gates[0]
+            .metrics()
+            .contains("tollgate_trouble{kind=\"failing_disk\"} 1")
+    });
     assert_eq!(first_calls(&gates, &tokens[1..]), [""; 0]);
 
     disks[leader].stop_hanging();

@@ -142,6 +142,34 @@ fn selectors(expr: &str) -> Vec<(&str, Vec<(&str, &str)>)> {
 }
 
 #[test]
+fn every_kind_of_trouble_has_a_metric_an_alert_and_a_row_in_the_manual() {
+    use proto::admin::troubles::{FILES_DIFFER, KINDS};
+    let alerts = read("config/alerts.yml");
+    let rendered = daemon::metrics::Metrics::new().render();
+    let manual = read("docs/src/metrics.md");
+    for kind in KINDS {
+        let series = match *kind {
+            FILES_DIFFER => "tollgate_files_digest".to_owned(),
+            _ => format!("tollgate_trouble{{kind=\"{}\"}}", kind.name),
+        };
+        assert!(rendered.contains(&series), "{series} is not exported");
+        let mut rules = alerts.split("- alert: ");
+        let rule = rules.find(|rule| rule.lines().next() == Some(kind.alert));
+        assert!(
+            rule.is_some_and(|rule| rule.contains(&series)),
+            "{} does not read {series}",
+            kind.alert
+        );
+        let strict = if kind.fails_strict { "yes" } else { "no" };
+        let row = format!(
+            "| `{}` | {} | `{}` | {strict} |",
+            kind.name, kind.title, kind.alert
+        );
+        assert!(manual.contains(&row), "metrics.md lacks {row}");
+    }
+}
+
+#[test]
 fn alerts_watch_metrics_that_exist_and_say_what_to_do() {
     let node = doc::parse(&read("config/alerts.yml")).unwrap();
     let list = |node: &doc::Node, key: &str| match node.child(key).map(|found| &found.value) {

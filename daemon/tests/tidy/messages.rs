@@ -15,12 +15,15 @@ const EXEMPT: &[(&str, usize, &str)] = &[
     // Other programs and libraries, which offer no type.
     ("cluster/src/replica/logger.rs", 1, "raft-rs's log"),
     ("daemon/core/src/auth/oauth/client.rs", 2, "the errors of authorization servers"),
+    ("daemon/src/protect/repository.rs", 1, "git's file HEAD"),
     ("loadtest/src/check.rs", 4, "the denials of any gateway under test"),
     ("loadtest/src/machine.rs", 1, "the files of /proc"),
     ("proto/src/doc/de/error.rs", 5, "serde's descriptions of types"),
     ("proto/src/doc/yaml.rs", 1, "the YAML parser's errors"),
     // Other releases, and the types that they have exported.
     ("daemon/core/src/base/bounds.rs", 1, "`upstream::Error` names a bound only by its key"),
+    ("daemon/src/cli/call.rs", 2, "the note that any release adds to a masked result"),
+    ("daemon/src/console/policies/review/rows.rs", 2, "`PolicyChange` has a rule only as a sentence"),
     ("daemon/src/admin/earlier.rs", 1, "replies that lack today's fields"),
     ("proto/src/admin/sentences.rs", 8, "what the admin API states only in words"),
     ("proto/src/approval/entry.rs", 1, "approvals without terms"),

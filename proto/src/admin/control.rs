@@ -222,6 +222,9 @@ pub struct Amend {
     pub label: Option<String>,
     /// RFC 3339, or `never`.
     pub expires: Option<String>,
+    /// Its rank among the stored grants with `who`; 0 takes it away.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rank: Option<u32>,
 }
 
 /// Refuses a grant of the cluster from now on.

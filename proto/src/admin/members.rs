@@ -36,6 +36,9 @@ pub struct Cluster {
     /// How slow the disk of this node or of other voters is, and what to do; none: no disk is known to be slow.
     #[serde(default)]
     pub slow_disk: Option<String>,
+    /// What is wrong with the cluster as a whole. `fleet` has the troubles of single nodes.
+    #[serde(default)]
+    pub troubles: Vec<super::troubles::Trouble>,
     /// What only the leader knows; none: it did not reply in time.
     pub led: Option<Led>,
     /// What each node says of itself; none: the gateway is of an earlier release.
@@ -99,6 +102,9 @@ pub struct Member {
     pub clock_offset_ms: Option<i64>,
     /// The highest rules version that it knows.
     pub rules_max: u32,
+    /// Its disk cannot write in time, so it does not lead.
+    #[serde(default)]
+    pub has_failing_disk: bool,
 }
 
 /// A limit that nodes define differently.

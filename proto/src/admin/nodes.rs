@@ -128,7 +128,7 @@ impl Fleet {
 }
 
 impl Difference {
-    fn sentence(&self) -> String {
+    pub fn sentence(&self) -> String {
         let mut parts = Vec::new();
         for (at, group) in self.groups.iter().enumerate() {
             let form = match (at, self.groups.len()) {

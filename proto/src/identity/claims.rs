@@ -261,15 +261,43 @@ impl Claims {
                 return Err(Refusal::new("time", why));
             }
         }
-        let expires_ms = ends_ms + LEEWAY_MS;
-        if at_ms >= expires_ms {
-            let why = format!("the token expired at {}", rfc3339(ends_ms));
-            return Err(Refusal::new("expired", why));
-        }
+        self.check_end(at_ms)?;
         Ok(Accepted {
             subject: subject.to_owned(),
-            expires_ms: expires_ms.min(MOMENT_MS_MAX),
+            expires_ms: (ends_ms + LEEWAY_MS).min(MOMENT_MS_MAX),
         })
+    }
+
+    /// Refuses a token that has expired. That needs no key, which may be gone by then.
+    pub fn check_end(&self, at_ms: u64) -> Result<(), Refusal> {
+        match self.moment("exp") {
+            Ok(Some(ends_ms)) if at_ms >= ends_ms + LEEWAY_MS => {
+                let why = format!("the token expired at {}", rfc3339(ends_ms));
+                Err(Refusal::new("expired", why))
+            }
+            Ok(_) | Err(_) => Ok(()),
+        }
+    }
+
+    /// When the token says that it was issued, milliseconds since 1970.
+    pub fn issued_ms(&self) -> Option<u64> {
+        self.moment("iat").ok()?
+    }
+
+    /// Whether the token says that it lacks values of this claim, as Entra's do beyond 200 groups.
+    pub(super) fn withholds(&self, claim: &str) -> bool {
+        let mut elsewhere = self
+            .0
+            .get("_claim_names")
+            .and_then(Value::as_object)
+            .into_iter()
+            .flat_map(Map::keys);
+        let has_groups = self
+            .0
+            .get("hasgroups")
+            .is_some_and(|own| *own == true || *own == "true");
+        elsewhere.any(|name| name.eq_ignore_ascii_case(claim))
+            || has_groups && claim.eq_ignore_ascii_case("groups")
     }
 
     /// Milliseconds since 1970.

@@ -97,8 +97,28 @@ impl Who {
     }
 
     pub fn fit(&self, claims: &Claims) -> Fit<'_> {
+        self.fit_assuming(claims, |_| false)
+    }
+
+    /// The claim that a token withholds, if only that keeps it from matching a grant with this
+    /// `who`, or from being covered by such a revocation.
+    pub fn undecided_by(&self, claims: &Claims, is_revoked: bool) -> Option<&str> {
+        let is_withheld = |claim: &str| {
+            claims.withholds(claim)
+                || is_revoked && readings::revoked_claims(claim).any(|own| claims.withholds(own))
+        };
+        let withheld = self.claims().find(|claim| is_withheld(claim))?;
+        let is_undecided = if is_revoked {
+            !self.revokes(claims) && self.covers(claims, is_withheld)
+        } else {
+            !self.matches(claims) && self.fit_assuming(claims, is_withheld) == Fit::Yes
+        };
+        is_undecided.then_some(withheld)
+    }
+
+    fn fit_assuming(&self, claims: &Claims, is_assumed: impl Fn(&str) -> bool) -> Fit<'_> {
         let mut fit = Fit::Yes;
-        for (claim, wanted) in &self.0 {
+        for (claim, wanted) in self.0.iter().filter(|(claim, _)| !is_assumed(claim)) {
             if !is_scope(claim) {
                 let name = readings::usual(claim)
                     .filter(|_| claims.get(claim).is_none())
@@ -182,6 +202,15 @@ impl Who {
             lines.any(|(name, some)| {
                 name == claim && some.iter().all(|value| values.contains(value))
             })
+        })
+    }
+
+    /// Whether one person can match both. A person has one subject, and many groups or roles.
+    pub fn may_overlap(&self, other: &Self) -> bool {
+        let mut single = readings::PERSONAL.into_iter().chain(["iss", "tid"]);
+        single.all(|claim| {
+            let [own, others] = [self, other].map(|who| who.values(claim));
+            own.is_empty() || others.is_empty() || own.iter().any(|value| others.contains(value))
         })
     }
 

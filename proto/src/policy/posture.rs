@@ -207,11 +207,13 @@ impl Policy {
         let arguments = arguments.map(Value::new);
         let names_file = |json| guarded_files::are_at_risk(parts, tool, json, || *guess);
         let excepted_call = call.and_then(|(tool, json)| self.excepted_call(tool, json));
-        let is_at_risk = |key: &str, json: Value<'_>| guarded_places::are_at_risk(tool, key, json, || *guess);
+        let is_at_risk =
+            |key: &str, json: Value<'_>| guarded_places::are_at_risk(tool, key, json, || *guess);
         // Whoever has excepted a call has seen its fixed arguments, and not the free ones.
         let names_place = |json: Value<'_>| match excepted_call {
-            Some(call) => (call.any.iter())
-                .any(|key| json.get(key).is_some_and(|free| is_at_risk(key, free))),
+            Some(call) => {
+                (call.any.iter()).any(|key| json.get(key).is_some_and(|free| is_at_risk(key, free)))
+            }
             // Whoever may run any code can write there anyway, in words that nobody recognises.
             None => is_at_risk("", json) && !(is_excepted && guess.risk == Risk::Critical),
         };

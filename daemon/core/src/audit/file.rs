@@ -23,7 +23,7 @@ use std::{
 
 const LOG: &str = "daemon::audit::file";
 
-/// How often the free space, and whether the path still leads to the open file, are checked, ms.
+/// How often the free space is checked, and the path of a file to which nothing is written, ms.
 const CHECK_MS: u64 = 1_000;
 /// How long after a failed rotation the next one is tried, ms; lines are still written to the open file.
 const ROTATE_RETRY_MS: u64 = 60_000;
@@ -48,6 +48,7 @@ pub(super) struct FileSink {
 
 struct Open {
     file: File,
+    stamp: FileStamp,
     bytes: u64,
     born_ms: u64,
 }
@@ -139,31 +140,29 @@ impl FileSink {
     /// Checks the disk and the path.
     fn check(&mut self, unix_ms: u64) {
         self.next_check_ms = unix_ms.saturating_add(CHECK_MS);
-        let moved = |open: &Open| !open.is_at(&self.settings.path);
-        let left = self.open.take_if(|open| moved(open));
-        let is_shorter = |open: &mut Open| {
-            open.file
-                .metadata()
-                .is_ok_and(|found| found.len() < open.bytes)
+        self.check_path(unix_ms);
+        if self.settings.min_free > 0 {
+            self.make_room();
+        }
+    }
+
+    /// Leaves a file that was moved, deleted or emptied. logrotate compresses a file at once after
+    /// moving it, so a line that followed it there would be lost.
+    fn check_path(&mut self, unix_ms: u64) {
+        let found = FileStamp::at(&self.settings.path).ok();
+        let is_left = |open: &mut Open| {
+            found.is_none_or(|found| !found.is_same_file(&open.stamp) || found.length < open.bytes)
         };
-        // logrotate's `copytruncate` leaves a copy.
-        let is_emptied = self.open.take_if(is_shorter).is_some()
-            && self
-                .closed
-                .list_foreign()
-                .is_ok_and(|copies| copies.is_empty());
-        if is_emptied
-            || left.is_some_and(|open| {
-                FileStamp::of(&open.file).is_ok_and(|found| found.links == 0 && found.length > 0)
-            })
-        {
+        let Some(left) = self.open.take_if(is_left) else {
+            return;
+        };
+        let is_gone = FileStamp::of(&left.file)
+            .is_ok_and(|now| left.bytes > 0 && (now.links == 0 || now.length < left.bytes));
+        if is_gone && !self.closed.has_copy_of(left.bytes) {
             tracing::warn!(target: LOG, "audit: the open file was deleted or emptied, and its records with it");
             if let Err(error) = self.closed.note_deleted(unix_ms) {
                 tracing::warn!(target: LOG, %error, "audit: the deletion cannot be noted for readers");
             }
-        }
-        if self.settings.min_free > 0 {
-            self.make_room();
         }
     }
 
@@ -193,6 +192,8 @@ impl sink::Out for FileSink {
     fn write(&mut self, batch: &mut Batch, unix_ms: u64) -> io::Result<()> {
         if unix_ms >= self.next_check_ms {
             self.check(unix_ms);
+        } else {
+            self.check_path(unix_ms);
         }
         while !batch.is_empty() {
             if self.open.is_none() {
@@ -275,17 +276,11 @@ impl Open {
             .map_or(unix_ms, |d| d.as_millis() as u64);
         let born_ms = if bytes == 0 { unix_ms } else { born_ms };
         Ok(Self {
+            stamp: FileStamp::of(&file)?,
             file,
             bytes,
             born_ms,
         })
-    }
-
-    fn is_at(&self, path: &Path) -> bool {
-        match (FileStamp::of(&self.file), FileStamp::at(path)) {
-            (Ok(open), Ok(found)) => open.is_same_file(&found),
-            _ => false,
-        }
     }
 }
 

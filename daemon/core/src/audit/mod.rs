@@ -69,6 +69,8 @@ const REJECTIONS: usize = 256;
 const OPERATIONS: usize = 64;
 /// Commands that wait for the writer.
 const COMMANDS: usize = 4;
+/// How long a search waits for the records that are not written yet.
+const FLUSH_WAIT: Duration = Duration::from_secs(2);
 
 /// The handle that the gateway holds. The writer ends when it is closed or when every handle is gone.
 #[derive(Clone, Debug)]
@@ -365,10 +367,20 @@ impl Audit {
         suppressor.unwrap_or_else(PoisonError::into_inner).total()
     }
 
-    /// Opens the sink's target again after it was moved. (A file that is no longer at its path is noticed within
-    /// a second anyway.)
+    /// Opens the sink's target again after it was moved. (A file that is no longer at its path is noticed with
+    /// the next line anyway.)
     pub fn reopen(&self) {
         let _ = self.commands.try_send(Command::Reopen);
+    }
+
+    /// Whether the sink has taken all lines that were made before this call, after a short wait.
+    pub async fn flush(&self) -> bool {
+        let (done, flushed) = oneshot::channel();
+        // A writer that has ended has written all that it could.
+        let flush = async {
+            self.commands.send(Command::Flush(done)).await.is_err() || flushed.await.is_ok()
+        };
+        timeout(FLUSH_WAIT, flush).await.unwrap_or(false)
     }
 
     /// Writes out everything that is queued and syncs; used at shutdown. No permits are given from now on; waits at

@@ -73,6 +73,20 @@ impl RotatedFiles {
         Ok(files.filter(is_foreign).collect())
     }
 
+    /// Whether logrotate has made a whole copy of a file of this length, perhaps with gzip.
+    pub(super) fn has_copy_of(&self, bytes: u64) -> bool {
+        let is_copy = |path: &PathBuf| {
+            let file = File::open(path)?;
+            let length = file.metadata()?.len();
+            // A gzip file ends with the length of its content, modulo 2^32 (RFC 1952).
+            let mut end = [0; 4];
+            file.read_exact_at(&mut end, length.saturating_sub(4))?;
+            io::Result::Ok(length == bytes || end == (bytes as u32).to_le_bytes())
+        };
+        let copies = self.list_foreign().unwrap_or_default();
+        copies.iter().any(|path| is_copy(path).unwrap_or(false))
+    }
+
     /// A note for readers. Its name begins with a dot, so collectors skip it.
     fn note(&self, name: &str) -> PathBuf {
         self.directory.join(OsString::from_iter([

@@ -31,6 +31,8 @@ pub(super) const CLOSE_WAIT: Duration = Duration::from_secs(5);
 pub(super) enum Command {
     /// Open the sink's target again.
     Reopen,
+    /// Write what waits, and reply. There is no reply while the sink fails.
+    Flush(oneshot::Sender<()>),
     /// Write everything, sync, end.
     Close(oneshot::Sender<()>),
 }
@@ -93,11 +95,17 @@ impl Writer {
         let (mut gathering, mut ready_at) = (false, clock::tokio_instant());
         let mut gathered = pin!(sleep_until(clock::tokio_instant()));
         loop {
+            let mut flushed = None;
             // Rejections may come first: there are at most a few lines a second of them.
             tokio::select! {
                 biased;
                 command = self.commands.recv() => match command {
                     Some(Command::Reopen) => self.out.reopen(),
+                    Some(Command::Flush(done)) => {
+                        self.shared.queue.take(batch);
+                        self.take_others(batch);
+                        flushed = Some(done);
+                    }
                     Some(Command::Close(done)) => return End::Closed(done),
                     None => return End::Dropped,
                 },
@@ -112,11 +120,15 @@ impl Writer {
                 () = self.shared.hurry.notified(), if gathering => gathering = false,
                 () = gathered.as_mut(), if gathering => gathering = false,
             }
-            if batch.is_empty() {
-                continue;
-            }
-            if let Some(done) = self.write(batch, None).await {
+            let has_lines = !batch.is_empty();
+            if has_lines && let Some(done) = self.write(batch, None).await {
                 return End::Closed(done);
+            }
+            if let Some(done) = flushed {
+                let _ = done.send(());
+            }
+            if !has_lines {
+                continue;
             }
             // Where lines come seldom, gathering would only wake this thread once more for each.
             let now = clock::tokio_instant();
@@ -146,11 +158,19 @@ impl Writer {
         while let Ok(Some(operation)) = timeout_at(deadline, self.operations.recv()).await {
             push_operation(batch, operation);
         }
+        self.take_others(batch);
+        self.push_suppressed(batch, None);
+        self.write(batch, Some(deadline)).await;
+    }
+
+    /// Takes the operations and the rejections that wait.
+    fn take_others(&mut self, batch: &mut Batch) {
+        while let Ok(operation) = self.operations.try_recv() {
+            push_operation(batch, operation);
+        }
         while let Ok(rejection) = self.rejections.try_recv() {
             batch.push(|out| rejection.write_line(out));
         }
-        self.push_suppressed(batch, None);
-        self.write(batch, Some(deadline)).await;
     }
 
     /// Writes the batch, however long it takes, or until the deadline. Returns early on the command to close.
@@ -176,6 +196,7 @@ impl Writer {
                 biased;
                 command = self.commands.recv(), if deadline.is_none() => match command {
                     Some(Command::Reopen) => self.out.reopen(),
+                    Some(Command::Flush(_)) => {}
                     Some(Command::Close(done)) => return Some(done),
                     None => deadline = Some(now + CLOSE_WAIT),
                 },

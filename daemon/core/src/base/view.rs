@@ -400,6 +400,8 @@ pub enum AccessDenied {
     Scope,
     /// No grant that is for the person covers the server.
     NoGrant,
+    /// A grant or a revocation depends on a claim that the person's token says it has left out.
+    ClaimWithheld,
 }
 
 impl View {

@@ -2,6 +2,7 @@
 
 pub mod client;
 pub mod jws;
+pub mod validity;
 
 use crate::base::{file, settings::TlsFiles};
 use anyhow::Context;

@@ -1,6 +1,9 @@
 //! The cluster's state for people.
 
-use crate::cli::table::{plain, table};
+use crate::{
+    admin::troubles::CLOCK_OFFSET_MS_MAX,
+    cli::table::{plain, table},
+};
 use proto::{
     admin::{
         members::{Cluster, KnownMember, Led, Member},
@@ -10,9 +13,6 @@ use proto::{
     time::{rfc3339, span},
 };
 use std::fmt::Write as _;
-
-/// A clock that is further off than this is named as a problem.
-const CLOCK_OFFSET_MS_MAX: i64 = 5_000;
 
 pub(super) fn text(cluster: &Cluster) -> String {
     let role = role(cluster.role);
@@ -254,6 +254,7 @@ mod tests {
             matched: 41,
             clock_offset_ms: Some(-3),
             rules_max: 1,
+            has_failing_disk: false,
         }
     }
 
@@ -272,6 +273,7 @@ mod tests {
             known: Vec::new(),
             problem: None,
             slow_disk: None,
+            troubles: Vec::new(),
             fleet: None,
             led: Some(Led {
                 now_ms: 1_785_230_400_000,

@@ -44,12 +44,15 @@ pub(super) enum ClusterGrantCommand {
 pub(super) struct Create {
     #[command(flatten)]
     new: New,
+    /// With --who: of the stored grants that match a person, the lowest rank wins [default: after all that have one, by id]
+    #[arg(long, value_name = "N", requires = "who")]
+    rank: Option<u32>,
     #[command(flatten)]
     gateway: Gateway,
 }
 
 #[derive(Debug, clap::Args)]
-#[group(id = "change", required = true, multiple = true, args = ["servers", "without", "access", "label", "expires"])]
+#[group(id = "change", required = true, multiple = true, args = ["servers", "without", "access", "label", "expires", "rank"])]
 pub(super) struct Set {
     /// The grant's id
     id: String,
@@ -68,6 +71,9 @@ pub(super) struct Set {
     /// When it ends: a date and time (2027-01-31T00:00:00Z), a time from now (90d), or `never`
     #[arg(long, value_name = "WHEN")]
     expires: Option<String>,
+    /// For a grant with `who`: of those that match a person, the lowest rank wins; 0 takes its rank away
+    #[arg(long, value_name = "N")]
+    rank: Option<u32>,
     #[command(flatten)]
     gateway: Gateway,
 }
@@ -142,6 +148,9 @@ fn create(args: &Create) -> anyhow::Result<ExitCode> {
     let id = id.as_ref().and_then(serde_json::Value::as_str);
     let id = id.context("a grant has an id")?;
     if !args.new.who.is_empty() {
+        if let Some(rank) = args.rank {
+            document["rank"] = rank.into();
+        }
         return people::create(id, &document, &args.gateway);
     }
     let body = document.to_string().into_bytes();
@@ -162,6 +171,7 @@ fn set(args: Set) -> anyhow::Result<ExitCode> {
         access: args.access,
         label: args.label,
         expires,
+        rank: args.rank,
     })?;
     let done = format!("grant {}: changed", args.id);
     resources::report(&args.gateway, &done, &written)

@@ -216,6 +216,10 @@ pub struct Grant {
     /// The people whom it is for, by the claims of their tokens from `auth`: `everyone`, or claims that must all hold, each
     /// with a value or a list of which one suffices. Each person has limits of their own. Default: none.
     pub who: Option<Who>,
+    /// Only in a stored grant with `who`, from 1 to 1000000: of those that match a person, the one with the lowest rank
+    /// wins. Default: it comes after all that have a rank, in the order of the ids.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rank: Option<Spanned<u32>>,
     /// Tokens that were replaced, each with the moment from which it is refused; at most 8. Default: none.
     #[serde(default)]
     pub former_tokens: Vec<FormerToken>,

@@ -4,27 +4,32 @@ use super::{Bindings, Resolver, Resources, auth::resembles, unknown_issuer, who_
 use crate::{
     config::{
         grant_entry::{self, GrantEntry},
+        kept_revocations::{self, Revocations},
         raw,
     },
     hash::hash_token,
     view::{Auth, DefinedIn, Grant},
 };
 use proto::{
-    doc::{Entries, Node, Pos, Spanned},
+    doc::{self, Entries, Pos, Spanned},
     grant::TokenHash,
     id::{GrantId, ServerName},
     identity::Who,
     policy::Keys,
     time::parse_rfc3339,
 };
+use serde_json::{Value, json};
 use std::{
     collections::{BTreeMap, HashMap, HashSet},
+    io::ErrorKind,
+    path::Path,
     sync::Arc,
 };
 
 const LABEL_BYTES_MAX: usize = 128;
 const CLIENT_BYTES_MAX: usize = 64;
 const TOKENS_MAX: usize = 8;
+const RANK_MAX: u32 = 1_000_000;
 
 type Grants = HashMap<TokenHash, Arc<Grant>, foldhash::fast::RandomState>;
 
@@ -47,6 +52,7 @@ pub(crate) struct GrantDocument {
     pub(crate) access: Vec<Spanned<String>>,
     /// In place of tokens.
     pub(crate) who: Option<Arc<Who>>,
+    pub(crate) rank: Option<u32>,
     /// Servers, each with the name of its policy there.
     pub(crate) servers: Entries<Option<Spanned<String>>>,
 }
@@ -117,6 +123,15 @@ impl GrantDocument {
     }
 }
 
+/// The grants of all files.
+pub(super) struct FileGrants {
+    pub grants: Grants,
+    /// The keys of those with `who`, in their order.
+    pub people: Vec<TokenHash>,
+    pub places: BTreeMap<String, GrantEntry>,
+    pub revocations: Revocations,
+}
+
 /// What all files of grants share.
 struct Known<'a> {
     resources: &'a Resources,
@@ -137,7 +152,8 @@ impl Resolver<'_> {
         config: &raw::Config,
         resources: &Resources,
         auth: &Auth,
-    ) -> (Grants, Vec<TokenHash>, BTreeMap<String, GrantEntry>) {
+        data_dir: &Path,
+    ) -> FileGrants {
         let mut known = Known {
             resources,
             auth,
@@ -150,23 +166,38 @@ impl Resolver<'_> {
         for grant in &config.grants {
             self.grant(grant, &mut known);
         }
+        let mut revocations = Revocations::new();
+        let mut emptied = Vec::new();
         for path in &config.grants_files {
             let Some(text) = self.text(path) else {
                 continue;
             };
             self.in_file(self.label(path), |resolver| {
                 let lossy = resolver.lossy;
-                if let Some(node) = resolver.parse(&text)
-                    && let Some(grants) = resolver.grants_file(&node)
+                let node = resolver.parse(&text);
+                if node
+                    .as_ref()
+                    .is_some_and(|own| matches!(own.value, doc::Value::Null))
+                {
+                    emptied.push(path);
+                } else if let Some(node) = node
+                    && let Some(grants) = resolver.read::<Vec<raw::Grant>>(&node)
                 {
                     for grant in &grants {
                         resolver.grant(grant, &mut known);
                     }
                     resolver.fill_pointers(&node);
+                    let revoked = grants.iter().filter(|grant| grant.revoked);
+                    revocations.insert(resolver.file.clone(), revoked.map(revocation).collect());
                 }
                 resolver.lossy = lossy;
             });
         }
+        for path in emptied {
+            let kept = self.keep_revocations(path, data_dir, &mut known);
+            revocations.insert(self.label(path), kept);
+        }
+        revocations.retain(|_, entries| !entries.is_empty());
         let sets = config.access.iter().flat_map(|(_, set)| set.servers.iter());
         let of_sets = sets.filter_map(|(_, policy)| Some(policy.as_ref()?.value.clone()));
         known.used.extend(of_sets);
@@ -187,15 +218,50 @@ impl Resolver<'_> {
             let message = "no grant of the files has `who`: people who sign in need one, here or stored in the gateway";
             self.note(issuer.at, message);
         }
-        (known.granted, known.people, known.ids)
+        FileGrants {
+            grants: known.granted,
+            people: known.people,
+            places: known.ids,
+            revocations,
+        }
     }
 
-    /// A file without a single grant is one whose last grant was removed.
-    fn grants_file(&mut self, node: &Node) -> Option<Vec<raw::Grant>> {
-        match node.value {
-            proto::doc::Value::Null => Some(Vec::new()),
-            _ => self.read(node),
+    /// Applies and returns the revocations that a file had before it became empty.
+    fn keep_revocations(
+        &mut self,
+        path: &Spanned<String>,
+        data_dir: &Path,
+        known: &mut Known<'_>,
+    ) -> Vec<Value> {
+        let file = self.label(path);
+        let kept = match kept_revocations::read(data_dir) {
+            _ if self.is_for_review => return Vec::new(),
+            Ok(mut all) => all.remove(&file).unwrap_or_default(),
+            // Another user may check the files without a right to the gateway's data.
+            Err(error) if error.kind() == ErrorKind::PermissionDenied => Vec::new(),
+            Err(error) => {
+                self.error(path.at, format!("{}: {error}", data_dir.display()));
+                Vec::new()
+            }
+        };
+        let problems = self.problems.len();
+        for entry in &kept {
+            let node = doc::parse(&entry.to_string()).ok();
+            let grant = node.and_then(|node| doc::from_node::<raw::Grant>(&node).ok());
+            // An entry that has moved to another file counts there.
+            if let Some(grant) = grant.filter(|own| !known.ids.contains_key(&own.id.value)) {
+                self.in_file(file.clone(), |resolver| resolver.grant(&grant, known));
+            }
         }
+        // Nobody could mend a problem of these entries, and none must hold up a reload.
+        self.problems.truncate(problems);
+        if !kept.is_empty() {
+            let why = format!(
+                "{file} is empty, so its grants have ended. Its revocations stay in force until it says `[]`"
+            );
+            self.warning(path.at, why);
+        }
+        kept
     }
 
     /// A grant of a file.
@@ -295,6 +361,7 @@ impl Resolver<'_> {
         GrantDocument {
             id: GrantId::new(&raw.id),
             who: self.people(raw),
+            rank: self.rank(raw),
             label: raw.label.as_ref().map(|label| label.as_str().into()),
             client: self.client_of_grant(raw),
             replaces: self.replaced_token(raw),
@@ -306,6 +373,19 @@ impl Resolver<'_> {
             access,
             servers: raw.servers.clone(),
         }
+    }
+
+    fn rank(&mut self, raw: &raw::Grant) -> Option<u32> {
+        let at = raw.rank.as_ref()?.at;
+        if self.origin == DefinedIn::File {
+            self.error(at, "only a stored grant has a `rank`: those in files are tried first, in the order in which they are written");
+        } else if raw.who.is_none() {
+            self.error(
+                at,
+                "only a grant with `who` has a `rank`, since a token has only one grant",
+            );
+        }
+        self.in_range("rank", &raw.rank, 1, RANK_MAX)
     }
 
     fn client_of_grant(&mut self, raw: &raw::Grant) -> Option<GrantId> {
@@ -390,4 +470,16 @@ impl Resolver<'_> {
         }
         tokens
     }
+}
+
+/// The keys that say whom a grant revokes. Its servers may be gone when they are needed.
+fn revocation(grant: &raw::Grant) -> Value {
+    let raw::Grant {
+        id,
+        who,
+        token_sha256,
+        former_tokens,
+        ..
+    } = grant;
+    json!({ "id": id, "who": who, "token_sha256": token_sha256, "former_tokens": former_tokens, "revoked": true })
 }

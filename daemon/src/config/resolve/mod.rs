@@ -21,7 +21,8 @@ mod settings;
 mod telemetry;
 
 use super::{
-    FileProblem, Loaded, Local, ServerFiles, Sources, raw, units::HumanDuration, watch::Seen,
+    FileProblem, Loaded, Local, ServerFiles, Sources, hidden_grants, raw, units::HumanDuration,
+    watch::Seen,
 };
 use crate::{
     file::{self, DOCUMENT_BYTES, PEM_BYTES, SECRET_BYTES},
@@ -203,7 +204,12 @@ impl Resolver<'_> {
         let deciders = self.deciders(&config.deciders).into();
         let endpoints = self.endpoints(&config, &servers).into();
         let auth = self.auth(&config);
-        let (grants, people, grant_places) = self.grants(&config, &resources, &auth);
+        let grants::FileGrants {
+            grants,
+            people,
+            places: grant_places,
+            revocations,
+        } = self.grants(&config, &resources, &auth, &cluster.data_dir);
         let documents = || resources.policies.values().flatten();
         let settings = Settings {
             listeners: self.listeners(&config),
@@ -260,7 +266,19 @@ impl Resolver<'_> {
                 warning,
             );
         }
+        for (id, note) in hidden_grants::notes(&view, |_| true, |_| None) {
+            if let Some(place) = grant_places.get(id) {
+                self.in_file(place.file.clone(), |resolver| resolver.note(place.at, note));
+            }
+        }
+        let is_empty = matches!(node.value, doc::Value::Null);
+        if is_empty {
+            let why = "the configuration is empty, so it has no baseline and no grants: if that is meant, write `{}`";
+            self.warning(Pos { line: 1, column: 1 }, why);
+        }
         Ok(Loaded {
+            is_empty,
+            revocations,
             allows_stored_commands: settings.cluster.commands_from_cluster,
             settings,
             view: Arc::new(view),

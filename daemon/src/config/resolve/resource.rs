@@ -41,6 +41,8 @@ pub(crate) struct Surroundings<'a> {
 
 /// The key of a stored grant that only the gateway writes, if an earlier grant has had its id.
 pub(crate) const GENERATION: &str = "generation";
+/// The same for an imported grant that a folder has had, and that pruning may thus delete.
+pub(crate) const APPLIED: &str = "applied";
 
 impl<'a> Surroundings<'a> {
     pub(crate) fn new(files: &'a Loaded) -> Self {
@@ -171,6 +173,7 @@ pub(crate) fn grant(name: &str, body: &[u8], with: Surroundings<'_>) -> Reading<
             let written = entries
                 .extract_if(.., |entry| entry.key == GENERATION)
                 .next();
+            entries.retain(|entry| entry.key != APPLIED);
             generation = written.and_then(|entry| resolver.read::<u64>(&entry.value));
             entries.push(Entry {
                 key: "id".to_owned(),

@@ -93,6 +93,7 @@ impl Terms {
         let end = || self.expires.clone().unwrap_or_else(|| "never".to_owned());
         Amend {
             name: name.to_owned(),
+            rank: None,
             servers: changed
                 .map(|(server, policy)| (server.clone(), policy.clone()))
                 .collect(),

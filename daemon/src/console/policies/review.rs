@@ -1,5 +1,7 @@
 //! The difference before a policy is saved, a change that somebody else has made meanwhile, and the saving.
 
+mod rows;
+
 use super::{
     aside, diff,
     editor::{self, Surroundings},
@@ -231,11 +233,9 @@ pub(super) fn meaning(visit: &Visit, compared: &Compared) -> Markup {
         } @else {
             @if compared.old_revision.is_none() { p.pad.muted { "This is a new policy. It differs in these points from one that allows every call." } }
             ul.differences {
-                @for (index, difference) in differences.iter().take(DIFFERENCES_MAX).enumerate() {
-                    li { @match compared.changes.get(index) {
-                        Some(change) => { (change_row(change)) }
-                        None => { span { (ui::message(difference)) } }
-                    } }
+                @for change in rows::joined(compared.changes.iter().take(DIFFERENCES_MAX)) { li { (change_row(&change)) } }
+                @for difference in differences.iter().take(DIFFERENCES_MAX).skip(compared.changes.len()) {
+                    li { span { (ui::message(difference)) } }
                 }
                 @if differences.len() > DIFFERENCES_MAX { li.muted { "And " (differences.len() - DIFFERENCES_MAX) " more." } }
             }

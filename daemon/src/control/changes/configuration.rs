@@ -5,8 +5,12 @@
 //! value out, such as the servers that a grant gets from its sets, that value is used instead.
 
 use crate::{
-    config::{Loaded, PolicyDocument},
+    config::{
+        Loaded, PolicyDocument, raw,
+        units::{ByteSize, HumanDuration},
+    },
     file,
+    settings::AuditSink,
     view::{AdminPerson, DefinedIn, Grant, Server, View},
 };
 use proto::{
@@ -50,6 +54,16 @@ impl Part {
         }
     }
 
+    pub(super) fn plural(self) -> &'static str {
+        match self {
+            Self::Grant => "grants",
+            Self::Access => "access sets",
+            Self::Server => "servers",
+            Self::Person => "people",
+            Self::Settings => "settings",
+        }
+    }
+
     pub(super) fn subject(self, name: &str) -> String {
         match self {
             Self::Grant => format!("grant {name}"),
@@ -84,6 +98,15 @@ impl Configuration {
         // Both places of this key mean the same.
         if let Some(data_dir) = take(&mut settings, "data_dir") {
             settings["cluster"]["data_dir"] = data_dir;
+        }
+        // A value can be compared with its default only if that is written out.
+        settings["bounds"] = json!(raw::Bounds::from(&*files.view.bounds));
+        let freshness_max = HumanDuration(files.settings.cluster.freshness_max);
+        settings["cluster"]["freshness_max"] = json!(freshness_max);
+        if let AuditSink::File(sink) = &files.settings.audit.sink {
+            let file = &mut settings["audit"]["sink"]["file"];
+            file["keep"] = json!(sink.keep);
+            file["rotate_bytes"] = json!(ByteSize(sink.rotate_bytes));
         }
         let policies = files.policies().map(|own| (own.name.clone(), own.clone()));
         let whole = Self {
@@ -242,6 +265,7 @@ impl Configuration {
             "state": server.state,
             "roots": if server.roots { "client" } else { "none" },
             "extra_methods": server.extra_methods,
+            "calls": server.calls,
         });
         merged(written.into_iter().chain([served]))
     }

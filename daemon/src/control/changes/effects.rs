@@ -3,20 +3,34 @@
 use super::{
     Difference,
     Effect::{self, AllowsMore, Harmless, MayAllowMore},
+    condensed,
     configuration::Part,
     keys::{self, ChangedKey},
 };
-use crate::view::{PinMode, View};
+use crate::{
+    config::units::{ByteSize, HumanDuration},
+    view::{PinMode, View},
+};
 use proto::{admin::people::AdminRole, identity::Who, time::parse_rfc3339};
 use serde::Deserialize;
 use serde_json::{Value, json};
-use std::collections::BTreeSet;
+use std::{
+    cmp::Ordering,
+    collections::{BTreeSet, HashSet},
+};
+
+/// The bounds that say how long something may take, and not whether it is admitted.
+#[rustfmt::skip]
+const OF_PATIENCE: [&str; 10] = [
+    "body_timeout", "call_life", "connect_timeout", "drain_delay", "drain_timeout", "header_timeout",
+    "idle_timeout", "list_wait", "upstream_idle", "upstream_timeout",
+];
 
 /// These keys have no part in any decision, so their changes are not reported.
 fn is_without_effect(part: Part, path: &[&str]) -> bool {
     matches!(
         (part, path),
-        (Part::Grant, ["label"])
+        (Part::Grant, ["label" | "applied"])
             | (
                 Part::Settings,
                 ["log" | "runtimes" | "telemetry" | "reload_interval", ..]
@@ -122,12 +136,20 @@ fn of_keys(context: &Context<'_>, part: Part, old: &Value, new: &Value) -> Vec<D
         if is_without_effect(part, &key.path) {
             continue;
         }
-        all.push(match meaning(context, part, [old, new], &key) {
+        let difference = match meaning(context, part, [old, new], &key) {
             Some((effect, meaning)) if context.is_served() => Difference::new(effect, &meaning),
             Some((Harmless, _)) => Difference::new(Harmless, &key.sentence),
+            Some(_) | None if is_harmless(part, &key) => Difference::new(Harmless, &key.sentence),
             Some(_) | None => Difference::new(MayAllowMore, &key.sentence),
-        });
+        };
+        // One pattern of a set can give a grant many servers.
+        let likeness = match (part, &key.path[..]) {
+            (Part::Grant, ["servers", _]) => format!("{:?}", (key.was, key.is, difference.effect)),
+            _ => difference.sentence.clone(),
+        };
+        all.push((likeness, difference));
     }
+    let mut all = condensed(all, |_| "servers");
     // Several keys can have one meaning, such as the claims of `who`.
     let mut said = BTreeSet::new();
     all.retain(|difference| said.insert(difference.sentence.clone()));
@@ -188,11 +210,9 @@ fn meaning(
         (Part::Grant, ["access"]) if items(key.was?) == items(key.is?) => {
             (Harmless, key.sentence.clone())
         }
-        (Part::Settings, ["hosts" | "origins"]) => {
-            let [before, after] = [key.was?, key.is?].map(items);
-            let gains = after.iter().any(|name| !before.contains(name));
-            let effect = if gains { MayAllowMore } else { Harmless };
-            (effect, key.sentence.clone())
+        // Where people pass on to another grant because of it, their grant says so.
+        (Part::Access, ["except"]) if context.is_served() && has_all(key.is, key.was) => {
+            (Harmless, key.sentence.clone())
         }
         (Part::Server, ["pin"]) => {
             let [was, is] = [was, is].map(|mode| mode.unwrap_or(PinMode::default().as_str()));
@@ -215,6 +235,50 @@ fn meaning(
         ),
         _ => return None,
     })
+}
+
+/// Whether a changed setting of the gateway or of a server is known to let no further call pass.
+fn is_harmless(part: Part, key: &ChangedKey<'_>) -> bool {
+    let order = amounts(key).map(|[was, is]| is.cmp(&was));
+    let is_lower = order.is_some_and(Ordering::is_le);
+    match (part, &key.path[..]) {
+        (Part::Settings, ["hosts" | "origins"]) | (Part::Server, ["extra_methods"]) => {
+            has_all(key.was, key.is)
+        }
+        // A new session starts its limits anew, and `on_unreachable: allow` begins after the wait.
+        (Part::Settings, ["bounds", "quota_wait" | "session_idle" | "session_life"]) => false,
+        (Part::Settings, ["bounds", name]) => is_lower || OF_PATIENCE.contains(name),
+        (Part::Settings, ["cluster", "freshness_max"]) | (Part::Server, ["calls"]) => is_lower,
+        (Part::Settings, ["audit", "sink", "file", "keep" | "rotate_bytes"]) => {
+            order.is_some_and(Ordering::is_ge)
+        }
+        (Part::Settings, ["audit", "sink", "file", "retain"]) => key.is == Some(&json!("required")),
+        (Part::Settings, ["cluster", "when_silent"]) => key.is == Some(&json!("deny")),
+        (Part::Settings, ["cluster", "commands_from_cluster"]) => key.is == Some(&json!(false)),
+        // At an endpoint, a caller gets only the servers of its grant.
+        (Part::Settings, ["cluster", "backups", ..] | ["endpoints", ..] | ["audit", "queue"])
+        | (Part::Server, ["timeout" | "list_ttl"]) => true,
+        _ => false,
+    }
+}
+
+/// Both values, if they are numbers, durations or sizes.
+fn amounts(key: &ChangedKey<'_>) -> Option<[u128; 2]> {
+    let amount = |value: Option<&Value>| match value? {
+        Value::String(text) => (text.parse().map(|own: HumanDuration| own.0.as_millis()))
+            .or_else(|_| text.parse().map(|own: ByteSize| own.0.into()))
+            .ok(),
+        other => other.as_u64().map(u128::from),
+    };
+    Some([amount(key.was)?, amount(key.is)?])
+}
+
+/// Whether one list has every item of another. A list that is not there is empty.
+fn has_all(one: Option<&Value>, other: Option<&Value>) -> bool {
+    let [one, other] =
+        [one, other].map(|own| own.filter(|own| !own.is_null()).map_or(&[][..], items));
+    let known: HashSet<_> = one.iter().collect();
+    other.iter().all(|item| known.contains(item))
 }
 
 /// A single value stands for a list of one.

@@ -23,8 +23,10 @@ fn shows_values(part: Part, path: &[&str]) -> bool {
         (
             Part::Grant | Part::Access,
             ["servers" | "except" | "access", ..]
-        ) | (Part::Grant, ["who" | "client" | "expires" | "revoked", ..])
-            | (Part::Server, ["pin" | "state" | "roots" | "transport"])
+        ) | (
+            Part::Grant,
+            ["who" | "client" | "expires" | "revoked" | "rank", ..]
+        ) | (Part::Server, ["pin" | "state" | "roots" | "transport"])
             | (
                 Part::Server,
                 ["timeout" | "list_ttl" | "same_user" | "pass_env"]

@@ -27,6 +27,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// Most changes that an audit line names.
 const RECORDED_MAX: usize = 8;
+/// More changes than these that are alike are reported as one.
+const ALIKE_MAX: usize = 10;
 /// The audit trail cuts a longer `detail`.
 const TEXT_BYTES: usize = 256;
 
@@ -120,11 +122,14 @@ pub(crate) fn compare(old: &Configuration, new: &Configuration) -> Vec<Differenc
             Difference::of_rules(change.allows_more, change.sentence).about("baseline")
         }));
     let context = Context::of(&new.view);
+    let mut of_parts = Vec::new();
     for (part, name) in BTreeSet::from_iter(old.parts().chain(new.parts())) {
         let [was, is] = [old, new].map(|side| side.document(part, name));
         let found = effects::differences(&context, part, was, is).into_iter();
-        all.extend(found.map(|difference| difference.about(&part.subject(name))));
+        let subject = part.subject(name);
+        of_parts.extend(found.map(|own| ((part, own.sentence.clone()), own.about(&subject))));
     }
+    all.extend(condensed(of_parts, |(part, _)| part.plural()));
     for (file, is) in &new.trusted {
         if old.trusted.get(file).is_some_and(|was| was != is) {
             let changed = Difference::new(Effect::MayAllowMore, "has other keys or authorities");
@@ -194,6 +199,27 @@ fn of_stored_policy(old: &[u8], new: &[u8]) -> Vec<Difference> {
         .iter()
         .map(|change| Difference::of_rules(change.allows_more(), change.to_string()))
         .collect()
+}
+
+/// Keeps the first of many differences with the same key, and lets it count the others.
+fn condensed<K: Ord>(
+    all: Vec<(K, Difference)>,
+    noun: impl Fn(&K) -> &'static str,
+) -> Vec<Difference> {
+    let (keys, differences): (Vec<_>, Vec<_>) = all.into_iter().unzip();
+    let mut counts = BTreeMap::<&K, usize>::new();
+    for key in &keys {
+        *counts.entry(key).or_default() += 1;
+    }
+    let kept = keys.iter().zip(differences).filter_map(|(key, mut own)| {
+        let count = *counts.get(key)?;
+        if count > ALIKE_MAX {
+            counts.remove(key);
+            own.sentence += &format!(", and likewise for {} other {}", count - 1, noun(key));
+        }
+        Some(own)
+    });
+    kept.collect()
 }
 
 fn sorted(mut all: Vec<Difference>) -> Vec<Difference> {

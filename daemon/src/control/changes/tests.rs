@@ -41,6 +41,72 @@ fn what_only_takes_access_from_a_token_is_harmless() {
 }
 
 #[test]
+fn a_setting_is_harmless_only_in_the_direction_that_admits_nothing_more() {
+    let with = |key: &str, value: &Value| configuration(|own| own[key] = value.clone());
+    let kept = |keep| json!({ "sink": { "file": { "path": "a", "keep": keep } } });
+    for (key, wide, narrow, is_reversible) in [
+        (
+            "bounds",
+            json!({}),
+            json!({ "body_bytes": "1MiB", "calls": 9 }),
+            false,
+        ),
+        (
+            "bounds",
+            json!({}),
+            json!({ "upstream_timeout": "1h" }),
+            true,
+        ),
+        (
+            "cluster",
+            json!({}),
+            json!({ "backups": { "dir": "b" } }),
+            true,
+        ),
+        (
+            "cluster",
+            json!({}),
+            json!({ "freshness_max": "2s" }),
+            false,
+        ),
+        ("audit", kept(None), kept(Some(30)), false),
+        (
+            "access",
+            json!({ "a": { "servers": { "*": "p" } } }),
+            json!({ "a": { "servers": { "*": "p" }, "except": ["t"] } }),
+            false,
+        ),
+    ] {
+        let [wide, narrow] = [wide, narrow].map(|value| with(key, &value));
+        let widens = |old, new| compare(old, new).iter().any(Difference::may_allow_more);
+        assert!(!widens(&wide, &narrow), "{key}");
+        assert_eq!(widens(&narrow, &wide), !is_reversible, "{key}");
+    }
+}
+
+#[test]
+fn one_word_of_a_set_is_not_reported_for_each_grant_and_server() {
+    let [old, new] = ["p", "q"].map(|policy| {
+        configuration(|own| {
+            own["policies"]["q"] = own["policies"]["p"].clone();
+            own["access"]["all"]["servers"]["*"] = json!(policy);
+            let url = json!({ "url": "https://s.example.com" });
+            own["servers"] = (10..30).map(|n| (format!("s{n}"), url.clone())).collect();
+            let grant = |id: String| json!({ "id": id, "token_sha256": hash_token(id.as_bytes()).to_string(), "access": "all" });
+            own["grants"] = (10..60).map(|n| grant(format!("g{n}"))).collect();
+        })
+    });
+    let said = sentences(&compare(&old, &new), usize::MAX);
+    assert_eq!(said.len(), 2, "{said:?}");
+    assert!(
+        said[0].ends_with(
+            "p → q, and likewise for 19 other servers, and likewise for 49 other grants"
+        ),
+        "{said:?}"
+    );
+}
+
+#[test]
 fn a_grant_that_goes_from_a_token_to_people_may_allow_more() {
     let grant = json!({ "id": "g", "who": { "groups": "x" }, "servers": { "s": "p", "t": "p" } });
     let said = after(|new| new["grants"][0] = grant.clone());

@@ -3,20 +3,27 @@
 use super::{super::builder::conflicts, ActivationError, ViewManager};
 use crate::{
     clock,
-    config::Loaded,
-    settings::{Settings, needs_restart},
-    tls::{self, ListenerTls},
+    config::{Loaded, kept_revocations},
+    settings::needs_restart,
 };
 use proto::{
     admin::control::{kind_command, kind_word},
+    control::Kind,
     doc::Severity,
 };
 use std::sync::Arc;
 
 impl ViewManager {
     pub(super) async fn adopt(&mut self, files: Arc<Loaded>) -> Result<(), ActivationError> {
-        let rejected = |error: anyhow::Error| ActivationError::Rejected(format!("{error:#}"));
-        let tls = self.tls(&files.settings).map_err(rejected)?;
+        if files.is_empty && !self.files.is_empty {
+            let file = self.path.clone().unwrap_or_default();
+            return Err(ActivationError::Rejected(format!(
+                "{}:1:1: error: the file has become empty, as a command that fails leaves its output: write it again, or write `{{}}` if nothing is meant",
+                file.display()
+            )));
+        }
+        let tls: anyhow::Result<Vec<_>> = self.read_certificates(&files.settings).collect();
+        let tls = tls.map_err(|error| ActivationError::Rejected(format!("{error:#}")))?;
         self.no_new_conflicts(&files)?;
         self.builder
             .check_edits(&self.files, &files)
@@ -44,11 +51,8 @@ impl ViewManager {
         (self.waiting, self.late) = (None, None);
         self.activate(view);
         self.watch_cluster().await;
-        for (held, fresh) in tls {
-            if let Ok(mut held) = held.write() {
-                *held = fresh;
-            }
-        }
+        self.serve_certificates(tls);
+        self.keep_revocations();
         let waiting = self.waiting_for_restart();
         self.record_changes((former, before), &waiting);
         for setting in &waiting {
@@ -98,9 +102,11 @@ impl ViewManager {
     /// The files may not take a name that the cluster has.
     fn no_new_conflicts(&self, files: &Loaded) -> Result<(), ActivationError> {
         let found = conflicts(files, &self.control());
+        let void = self.builder.deleted_entries(files);
         let new = found.into_iter().filter(|(kind, name)| {
+            let is_void = *kind == Kind::Grant && void.contains(&**name);
             // One that was there before is shown to operators, and does not prevent other changes.
-            !self.files.has(*kind, name)
+            !self.files.has(*kind, name) && !is_void
         });
         let errors: Vec<_> = new
             .map(|(kind, name)| {
@@ -117,27 +123,10 @@ impl ViewManager {
         }
     }
 
-    /// Every certificate is read before any is replaced.
-    fn tls(
-        &self,
-        settings: &Settings,
-    ) -> anyhow::Result<Vec<(ListenerTls, Arc<rustls::ServerConfig>)>> {
-        let mut fresh = Vec::new();
-        let started = self.settings.listeners.iter().enumerate();
-        for ((index, ours), held) in started.zip(&self.targets.tls) {
-            // Listeners may have changed places in the file: a socket keeps to the entry with its address.
-            let here = settings.listeners.get(index);
-            let here = here.filter(|listener| listener.address == ours.address);
-            let listener = here.or_else(|| {
-                let mut all = settings.listeners.iter();
-                all.find(|listener| listener.address == ours.address)
-            });
-            if let (Some(held), Some(files)) =
-                (held, listener.and_then(|listener| listener.tls.as_ref()))
-            {
-                fresh.push((held.clone(), tls::server_config(files, tls::HTTP)?));
-            }
+    pub(super) fn keep_revocations(&self) {
+        let data_dir = &self.settings.cluster.data_dir;
+        if let Err(error) = kept_revocations::save(data_dir, &self.files.revocations) {
+            tracing::warn!(%error, "a file of grants that becomes empty may lose its revocations");
         }
-        Ok(fresh)
     }
 }

@@ -61,7 +61,7 @@ fn with(text: impl AsRef<[u8]>) -> tempfile::TempDir {
     dir
 }
 
-fn gzip(text: &str) -> Vec<u8> {
+pub(super) fn gzip(text: &str) -> Vec<u8> {
     let mut packed = GzEncoder::new(Vec::new(), Compression::fast());
     packed.write_all(text.as_bytes()).unwrap();
     packed.finish().unwrap()
@@ -166,6 +166,15 @@ fn damaged_lines_are_counted_and_named_and_the_others_are_shown() {
     assert_eq!(counted.status.code(), Some(1));
     assert_eq!(run(&dir, &[FILE, "--search", "t9"]).status.code(), Some(1));
     assert_eq!(tools(&with(calls(0..2).trim_end()), &[]), names(0..2));
+}
+
+#[test]
+fn log_messages_among_the_records_are_no_damage_and_a_cut_record_among_them_is() {
+    let log = "Started Tollgate.\n2031-03-01T09:30:00Z  INFO daemon::server: ready\n";
+    let whole = format!("{log}{}{log}", calls(0..3));
+    assert_eq!(tools(&with(&whole), &[]), names(0..3));
+    let cut = format!("{whole}{}\n", &calls(3..4)[..60]);
+    assert_eq!(run(&with(cut), &[FILE]).status.code(), Some(1));
 }
 
 #[test]

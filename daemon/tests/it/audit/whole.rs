@@ -123,6 +123,53 @@ fn deleted_files_and_denials_that_were_only_counted_make_an_answer_partial() {
 }
 
 #[test]
+fn a_search_has_every_call_after_logrotate_has_compressed_the_open_file() {
+    let (server, token) = (upstream(), new_token());
+    let servers = json!({ "s": { "url": server.url() } });
+    let gate = Gate::start(&config(&servers, &json!({}), &[&token]));
+    let file = gate.path("audit.jsonl");
+    for round in 1..=3 {
+        gate.client("s", &token).call("echo", json!({}));
+        let found = ask(
+            &gate,
+            &["audit", "--since", "1h", "--tool", "echo", "--json"],
+        );
+        assert!(found.status.success(), "{}", told(&found));
+        assert_eq!(
+            String::from_utf8_lossy(&found.stdout).lines().count(),
+            round
+        );
+        let packed = super::files::gzip(&std::fs::read_to_string(&file).unwrap());
+        std::fs::write(gate.path(&format!("audit.jsonl-{round}.gz")), packed).unwrap();
+        std::fs::remove_file(&file).unwrap();
+    }
+}
+
+#[test]
+fn a_search_fails_while_records_wait_for_their_file() {
+    let (server, token) = (upstream(), new_token());
+    let servers = json!({ "s": { "url": server.url() } });
+    let gate = Gate::start(&config(&servers, &json!({}), &[&token]));
+    let search = || ask(&gate, &["audit", "--since", "1h", "--by", "tool"]);
+    let file = gate.path("audit.jsonl");
+    std::fs::rename(&file, gate.path("audit.jsonl.1")).unwrap();
+    std::os::unix::fs::symlink(gate.path("missing/file"), &file).unwrap();
+    assert_eq!(
+        gate.client("s", &token).call("echo", json!({})).denial(),
+        None
+    );
+    eventually("the search says what it lacks", || {
+        let found = search();
+        found.status.code() == Some(1) && err(&found).contains("not written yet")
+    });
+    std::fs::remove_file(&file).unwrap();
+    eventually("the call is found", || {
+        let found = search();
+        found.status.success() && told(&found).contains("echo")
+    });
+}
+
+#[test]
 fn refused_operators_and_sign_ins_are_recorded() {
     let (token, wrong) = (new_token(), new_token());
     let (gate, address, _) =

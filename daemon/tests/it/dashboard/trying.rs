@@ -79,9 +79,9 @@ fn only_an_admins_second_click_runs_the_call_and_it_counts() {
         line["action"] == "grant.call" && line["by"] == "ana"
     });
     eventually("a refresh has the denial", || {
-        refreshed().contains("It would exceed a limit.")
+        refreshed().contains("Limit of 1 ")
     });
-    assert_eq!(refreshed().matches("It would exceed a limit.").count(), 1);
+    assert_eq!(refreshed().matches("Limit of 1 ").count(), 1);
 }
 
 #[test]

@@ -98,7 +98,11 @@ fn ended_tokens_leave_the_file_and_do_not_return_with_another_data_directory() {
     assert_eq!(file.permissions().mode() & 0o777, 0o640);
     assert!(!said(&gate, "status").contains("is still in"));
 
-    assert_says(&edit(&gate, &before).unwrap_err(), "the grant `mail`");
+    edit(&gate, &before).unwrap();
+    assert_says(
+        &said(&gate, "status"),
+        "the grant `mail` is stored in the gateway, and is still in",
+    );
     let gate = gate.restart(Signal::INT);
     assert_eq!(status(&gate, "mail", &mail), 401);
     assert_says(&after, "data_dir: data");
@@ -191,7 +195,8 @@ fn an_old_file_does_not_revive_the_token_of_a_deleted_grant() {
     let old = config(&gate);
     done(&gate, "grant revoke mail");
     done(&gate, "grant delete mail");
-    assert_says(&edit(&gate, &old).unwrap_err(), "no file can bring it back");
+    edit(&gate, &old).unwrap();
+    assert_eq!(status(&gate, "mail", &mail), 401);
     let gate = gate.restart(Signal::INT);
     assert_says(&said(&gate, "status"), "no file can bring it back");
     said(&gate, "grant set mail --label Mine");

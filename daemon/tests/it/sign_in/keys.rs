@@ -3,7 +3,7 @@
 use rustix::process::Signal;
 use serde_json::{Value, json};
 use support::{
-    issuer::{Fault, Issuer, Key, changed},
+    issuer::{Fault, Issuer, Key, changed, now_s},
     operator::done,
     setups::sign_in::{config, echo, staff, start},
     *,
@@ -41,7 +41,7 @@ fn a_new_key_is_fetched_for_its_first_token_and_a_withdrawn_one_ends_its_tokens(
         2,
         "one at the start, and one for all of them"
     );
-    assert_ne!(echo(&gate, &old).status, 200);
+    assert_eq!(echo(&gate, &old).status, 401);
     assert!(
         done(&gate, &["status"]).contains(&format!("issuer    {}: 1 keys, fetched ", issuer.url))
     );
@@ -69,6 +69,39 @@ fn an_unknown_key_gets_401_after_a_fetch_and_503_while_none_may_follow() {
         (second.header("www-authenticate"), issuer.asked("/keys")),
         (None, 2)
     );
+}
+
+#[test]
+fn tokens_of_a_key_that_is_long_gone_get_401_and_leave_the_fetch_to_the_next_key() {
+    let (server, issuer) = (upstream(), Issuer::start());
+    let gate = start(&config(&server, &issuer.auth(), &staff("open")));
+    let gone = Key::new("ES256", "k0");
+    for times in [
+        json!({ "iat": now_s() - 300 }),
+        json!({ "iat": null, "exp": now_s() - 300 }),
+    ] {
+        let token = gone.sign(&Value::Null, &issuer.claims(&times));
+        assert_eq!([(); 3].map(|()| echo(&gate, &token).status), [401; 3]);
+    }
+    let next = Key::new("ES256", "k2");
+    issuer.change(|state| state.keys.push(next.jwk()));
+    let token = next.sign(&Value::Null, &issuer.claims(&json!({})));
+    eventually("the next key is known", || {
+        echo(&gate, &token).status == 200
+    });
+    assert_eq!(issuer.asked("/keys"), 2);
+}
+
+#[test]
+fn a_new_key_under_the_old_id_causes_one_fetch() {
+    let (server, issuer) = (upstream(), Issuer::start());
+    let gate = start(&config(&server, &issuer.auth(), &staff("open")));
+    let next = Key::new("ES256", "k1");
+    issuer.change(|state| state.keys = vec![next.jwk()]);
+    let token = next.sign(&Value::Null, &issuer.claims(&json!({})));
+    eventually("the new key is known", || echo(&gate, &token).status == 200);
+    assert_eq!(echo(&gate, &issuer.token(json!({}))).status, 401);
+    assert_eq!(issuer.asked("/keys"), 2);
 }
 
 #[test]

@@ -5,6 +5,7 @@ mod configuration;
 mod grants;
 mod habits;
 mod keys;
+mod overlaps;
 mod revocations;
 mod stops;
 mod tokens;

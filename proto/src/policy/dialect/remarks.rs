@@ -4,13 +4,13 @@ use super::{Diagnostics, Dialect, below};
 use crate::names::{Glob, Names, PAIRS_MAX};
 use crate::{
     doc::suggest,
-    limit::Scope,
+    limit::{Kind, Scope},
     policy::{
         ir::{Check, Policy, Step, Subject, TargetKind, Test, Unlisted},
         path::{Path, Segment},
     },
 };
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 
 pub(super) fn add(policy: &Policy, diagnostics: &mut Diagnostics) {
     missing_paths(policy, diagnostics);
@@ -23,6 +23,9 @@ pub(super) fn add(policy: &Policy, diagnostics: &mut Diagnostics) {
     risks_alone(policy, diagnostics);
     uris_among_tools(policy, diagnostics);
     unset_marks(policy, diagnostics);
+    if policy.dialect == Dialect::Native {
+        namesakes(policy, diagnostics);
+    }
     super::idle_rules::add(policy, diagnostics);
     super::replaced_rules::add(policy, diagnostics);
     if policy.dialect == Dialect::Intercept {
@@ -306,6 +309,32 @@ fn unset_marks(policy: &Policy, diagnostics: &mut Diagnostics) {
                 }
                 None => diagnostics.note(at, pointer, message),
             }
+        }
+    }
+}
+
+/// Whoever gives two tools' counters one name may expect them to share it.
+fn namesakes(policy: &Policy, diagnostics: &mut Diagnostics) {
+    let mut first_tools = HashMap::new();
+    for (tool, step) in policy.steps() {
+        let limit = step.what.limit().filter(|own| own.kind != Kind::InFlight);
+        let Some((tool, name)) = tool.zip(limit.map(|own| &own.counter)) else {
+            continue;
+        };
+        // One note for each name says enough.
+        if let Some(first) = first_tools
+            .entry(name)
+            .or_insert(Some(tool))
+            .take_if(|own| *own != tool)
+        {
+            diagnostics.note(
+                step.place.at,
+                step.place.pointer.as_str(),
+                format!(
+                    "`{first}` has a counter `{name}` too, but each {} counts by itself: for one sum, put the limit under a pattern that matches both, or under `all_tools`",
+                    policy.kind.noun()
+                ),
+            );
         }
     }
 }

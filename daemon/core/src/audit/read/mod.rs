@@ -94,7 +94,7 @@ impl Source {
                 let file = file.try_clone();
                 trail.add(
                     name,
-                    file.and_then(|file| Segment::open(file, name.clone(), false)),
+                    file.and_then(|file| Segment::piped(file, name.clone())),
                 );
             }
             Self::Memory(recent) => {
@@ -127,6 +127,13 @@ impl Trail {
         self
     }
 
+    /// Notes that records wait for the sink, so that no answer counts as complete.
+    pub fn note_waiting(&mut self) {
+        let why =
+            "the newest records are not written yet, and are missing here: see `tollgate status`";
+        self.problems.push(why.to_owned());
+    }
+
     fn add(&mut self, name: impl fmt::Display, segment: io::Result<Option<Segment>>) {
         match segment {
             Ok(segment) => self.segments.extend(segment),
@@ -156,8 +163,10 @@ impl Trail {
             Default::default()
         });
         foreign.sort();
-        for file in own.iter().chain(&foreign).filter(|file| file.is_file()) {
-            self.add(file.display(), Segment::closed(file));
+        for (files, is_foreign) in [(&own, false), (&foreign, true)] {
+            for file in files.iter().filter(|file| file.is_file()) {
+                self.add(file.display(), Segment::closed(file, is_foreign));
+            }
         }
         for segment in &mut self.segments {
             if segment.name.trim_end_matches(".gz").ends_with(REST) {
@@ -245,7 +254,7 @@ impl Trail {
 
 fn deleted(until_ms: u64) -> String {
     format!(
-        "files with records up to {} were deleted; `audit.sink.file.keep` keeps more",
+        "files with records up to {} were deleted, by the gateway under `audit.sink.file.keep` or by another program",
         proto::time::rfc3339(until_ms)
     )
 }

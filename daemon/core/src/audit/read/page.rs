@@ -218,7 +218,8 @@ impl Steps {
                 String::from_utf8_lossy(line.bytes).into(),
                 Some(entry.ended_ms()),
             ),
-            Judged::Damaged => (segment.place(line), None),
+            Judged::Damaged if segment.is_damage(line) => (segment.place(line), None),
+            Judged::Damaged => return false,
         };
         let next = match question.is_forward {
             true => line.place.end,

@@ -3,8 +3,8 @@
 use super::entry::Entry;
 use crate::base::hash::sha256;
 use flate2::read::MultiGzDecoder;
-use memchr::{memchr, memrchr};
-use platform::sys::FileExt as _;
+use memchr::{memchr, memmem, memrchr};
+use platform::sys::{FileExt as _, FileStamp};
 use std::{
     fs::File,
     io::{self, BufRead as _, BufReader, Read},
@@ -24,6 +24,18 @@ const SEARCH_BYTES: u64 = 1 << 20;
 /// How much older a line may be than one that was written before it, ms: queues delay lines, and clocks are set.
 const DISORDER_MS: u64 = 60_000;
 
+const TOO_LONG: &[u8] = b"too long";
+/// What only a record has, or the place of one that is lost.
+const OF_RECORDS: [&[u8]; 5] = [
+    b"\"event\":\"",
+    b"\"decision\":\"",
+    b"\"latency_us\":",
+    b"\0",
+    TOO_LONG,
+];
+/// What only the gateway's log messages have.
+const OF_LOGS: [&[u8]; 2] = [b"tollgate: ", b"daemon::"];
+
 const GZIP: &[u8] = b"\x1f\x8b";
 /// How the files of other compressors begin.
 const COMPRESSORS: [(&[u8], &str); 4] = [
@@ -36,7 +48,8 @@ const COMPRESSORS: [(&[u8], &str); 4] = [
 #[derive(Clone)]
 enum Content {
     /// Opened for each reading: a trail may have more files than a process may keep open.
-    Closed(PathBuf),
+    /// One that logrotate may rename or compress meanwhile has its identity.
+    Closed(PathBuf, Option<FileStamp>),
     /// Kept open, because it may be rotated meanwhile.
     Open(Arc<File>),
     Memory(Arc<Vec<u8>>),
@@ -45,6 +58,8 @@ enum Content {
 pub(super) struct Segment {
     content: Content,
     is_gzip: bool,
+    /// Whether it is the output of a gateway, with log messages among the records.
+    is_mixed: bool,
     /// For people.
     pub name: String,
     /// The hash of its first record, which stays when the file is renamed or compressed.
@@ -87,13 +102,22 @@ impl Segment {
         Self::new(Content::Open(Arc::new(file)), name, is_gzip, len)
     }
 
-    /// A file that was rotated.
-    pub fn closed(path: &Path) -> io::Result<Option<Self>> {
-        let file = File::open(path)?;
+    /// What came through a pipe, which may begin anywhere in a service's log.
+    pub fn piped(file: File, name: String) -> io::Result<Option<Self>> {
+        Ok(Self::open(file, name, false)?.map(|segment| Self {
+            is_mixed: segment.is_mixed || segment.first_ms > 0,
+            ..segment
+        }))
+    }
+
+    /// A file that was rotated. `is_foreign`: by another program.
+    pub fn closed(path: &Path, is_foreign: bool) -> io::Result<Option<Self>> {
+        let file = File::open(path).map_err(|error| moved_if(is_foreign, error))?;
+        let stamp = FileStamp::of(&file).ok().filter(|_| is_foreign);
         let modified = file.metadata()?.modified()?.duration_since(UNIX_EPOCH);
         let segment = Self::open(file, path.display().to_string(), false)?;
         Ok(segment.map(|segment| Self {
-            content: Content::Closed(path.to_owned()),
+            content: Content::Closed(path.to_owned(), stamp),
             closed_ms: modified.ok().map(|since| since.as_millis() as u64),
             ..segment
         }))
@@ -108,6 +132,7 @@ impl Segment {
         let mut segment = Self {
             content,
             is_gzip,
+            is_mixed: false,
             name,
             id: 0,
             first_ms: 0,
@@ -116,12 +141,14 @@ impl Segment {
             len,
         };
         let (mut id, mut first_ms) = (None, 0);
+        let mut is_mixed = false;
         segment.lines(0..len, |line| {
             if let Some(entry) = Entry::read(line.bytes) {
                 (id, first_ms) = (Some(sha256(line.bytes)), entry.unix_ms);
                 return ControlFlow::Break(());
             }
             id.get_or_insert_with(|| sha256(line.bytes));
+            is_mixed |= has_any(line.bytes, &OF_LOGS);
             match line.place.start < SEARCH_BYTES {
                 true => ControlFlow::Continue(()),
                 false => ControlFlow::Break(()),
@@ -129,10 +156,16 @@ impl Segment {
         })?;
         let id = id.and_then(|hash| hash.first_chunk().copied());
         segment.first_ms = first_ms;
+        segment.is_mixed = is_mixed;
         Ok(id.map(|id| Self {
             id: u64::from_le_bytes(id),
             ..segment
         }))
+    }
+
+    /// Whether a line that is no record may have been one.
+    pub fn is_damage(&self, line: &Line<'_>) -> bool {
+        !has_any(line.bytes, &OF_LOGS) && !self.is_mixed || has_any(line.bytes, &OF_RECORDS)
     }
 
     /// Whether a part of it can be read without all before.
@@ -204,7 +237,9 @@ impl Segment {
         let mut at = range.start.saturating_sub(1);
         let mut reader = BufReader::with_capacity(BUFFER_BYTES, self.bytes_from(at)?);
         if range.start > 0 {
-            at += reader.skip_until(b'\n')? as u64;
+            // A line that goes on behind the range is not followed to its end.
+            let mut within = reader.by_ref().take(range.end.saturating_sub(at));
+            at += within.skip_until(b'\n')? as u64;
         }
         let mut joined = Vec::new();
         let mut visit = |bytes: &[u8], place| match trimmed(bytes) {
@@ -226,7 +261,7 @@ impl Segment {
                 at += bounded.read_until(b'\n', &mut joined)? as u64;
                 if joined.len() == LINE_BYTES_MAX && !joined.ends_with(b"\n") {
                     at += reader.skip_until(b'\n')? as u64;
-                    joined = b"too long".to_vec();
+                    joined = TOO_LONG.to_vec();
                 }
                 visit(&joined, start..at)
             };
@@ -242,7 +277,14 @@ impl Segment {
             Content::Memory(block) => {
                 return Ok(Box::new(block.get(offset as usize..).unwrap_or_default()));
             }
-            Content::Closed(path) => Arc::new(File::open(path)?),
+            Content::Closed(path, None) => Arc::new(File::open(path)?),
+            Content::Closed(path, Some(stamp)) => {
+                let file = File::open(path).map_err(|error| moved_if(true, error))?;
+                if !FileStamp::of(&file)?.is_same_file(stamp) {
+                    return Err(moved_if(true, io::ErrorKind::NotFound.into()));
+                }
+                Arc::new(file)
+            }
             Content::Open(file) => file.clone(),
         };
         if !self.is_gzip {
@@ -253,6 +295,18 @@ impl Segment {
         io::copy(&mut unpacked.by_ref().take(offset), &mut io::sink())?;
         Ok(Box::new(unpacked))
     }
+}
+
+fn has_any(line: &[u8], parts: &[&[u8]]) -> bool {
+    parts.iter().any(|part| memmem::find(line, part).is_some())
+}
+
+/// The records of a file that another program has taken away may be in one that was not listed.
+fn moved_if(is_foreign: bool, error: io::Error) -> io::Error {
+    if is_foreign && error.kind() == io::ErrorKind::NotFound {
+        return io::Error::other("it was rotated during the search: search again");
+    }
+    error
 }
 
 /// Reads a file from an offset of its own.

@@ -127,8 +127,8 @@ impl Trail {
         let stop = self.forward(from, deadline, |segment, line| {
             match census.filter.judge(line.bytes) {
                 Judged::Wanted(entry) if entry.is_tool_call() => totals.add_row(census.row(*entry)),
-                Judged::Wanted(_) | Judged::Unwanted => {}
-                Judged::Damaged => damage.add(|| segment.place(line)),
+                Judged::Damaged if segment.is_damage(line) => damage.add(|| segment.place(line)),
+                Judged::Wanted(_) | Judged::Unwanted | Judged::Damaged => {}
             }
             ControlFlow::Continue(())
         });

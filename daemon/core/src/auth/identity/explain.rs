@@ -139,6 +139,7 @@ fn person(
         None => merged.is_some_and(|merged| merged.has(server)),
     });
     let mut is_covered = false;
+    let mut is_undecided = false;
     for server in servers {
         let name = &server.name;
         match view.grant_of(identity, Some(name), at_ms) {
@@ -162,11 +163,21 @@ fn person(
                 );
                 steps.add("server", false, why);
             }
+            Err(AccessDenied::ClaimWithheld) => {
+                let undecided = view.undecided(identity, Some(name), at_ms);
+                let why = undecided.and_then(|grant| withheld(grant, &claims));
+                steps.add(
+                    "server",
+                    false,
+                    format!("{name}: {} (403)", why.unwrap_or_default()),
+                );
+                is_undecided = true;
+            }
             Err(_) => {}
         }
     }
-    if is_covered {
-        return true;
+    if is_covered || is_undecided {
+        return is_covered;
     }
     for grant in view
         .grants_of_people()
@@ -255,6 +266,16 @@ fn located(view: &View, text: &str, ports: &[u16]) -> Option<(Base, String)> {
     is_endpoint(path).then(|| (base, name.to_owned()))
 }
 
+fn withheld(grant: &Grant, claims: &Claims) -> Option<String> {
+    let who = grant.who.as_ref()?;
+    let claim = who.undecided_by(claims, grant.revoked)?;
+    let verb = if grant.revoked { "revokes" } else { "is for" };
+    Some(format!(
+        "the grant `{}` {verb} {who}, and the provider left `{claim}` out because there are too many: match `roles`",
+        grant.id
+    ))
+}
+
 fn miss(grant: &Grant, claims: &Claims, at_ms: u64) -> String {
     let Some(who) = &grant.who else {
         return String::new();
@@ -262,11 +283,6 @@ fn miss(grant: &Grant, claims: &Claims, at_ms: u64) -> String {
     match who.fit(claims) {
         Fit::No(claim) if claims.is_unverified(claim) => {
             format!("is for {who}, and the provider has not verified the token's `{claim}`")
-        }
-        Fit::No(claim) if claims.get(&format!("_claim_names.{claim}")).is_some() => {
-            format!(
-                "is for {who}, and the provider left `{claim}` out because there are too many: match `roles`"
-            )
         }
         Fit::No(claim) => format!(
             "is for {who}, and for `{claim}` the token has {}",

@@ -10,7 +10,7 @@ use std::sync::{
 };
 
 /// Most keys of one issuer.
-const KEYS_MAX: usize = 64;
+pub(super) const KEYS_MAX: usize = 64;
 
 /// The public parts of a key that signatures are checked with.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
@@ -70,6 +70,10 @@ impl KeySet {
 
     pub(super) fn count(&self) -> usize {
         self.0.len()
+    }
+
+    pub(super) fn ids(&self) -> impl Iterator<Item = &String> {
+        self.0.iter().filter_map(|key| key.jwk.kid.as_ref())
     }
 
     /// Ends the tokens of the keys that `next` does not have.

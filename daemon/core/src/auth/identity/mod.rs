@@ -151,6 +151,7 @@ impl Identities {
         let (issuer, identity) = if Jwt::is_shaped(token) {
             let mut jwt = Jwt::read(token)?;
             let issuer = issuer_of(auth, &jwt)?;
+            jwt.claims.check_end(at_ms)?;
             let is_withdrawn = self.provider(issuer).verify(&jwt).await?;
             jwt.check_kind()?;
             if issuer.accepts_id_tokens {

@@ -2,7 +2,7 @@
 
 use super::{
     TokenError,
-    keys::{KeySet, Signature},
+    keys::{KEYS_MAX, KeySet, Signature},
     stored::Stored,
 };
 use crate::{
@@ -19,7 +19,7 @@ use http::StatusCode;
 use proto::{
     admin::people::IssuerStatus,
     http1::FieldName,
-    identity::{Jwt, Refusal, quoted},
+    identity::{Jwt, LEEWAY_MS, Refusal, quoted},
 };
 use serde_json::Value;
 use std::{
@@ -60,6 +60,8 @@ struct State {
     /// Why the last fetch failed.
     problem: Option<String>,
     failures: u32,
+    /// The ids of the keys that the issuer has published and no longer does, the latest first.
+    withdrawn: Vec<String>,
 }
 
 pub(super) struct Provider {
@@ -130,11 +132,21 @@ impl Provider {
                 .map_or(Signature::UnknownKey, |known| known.keys.check(jwt))
         };
         let (mut signature, mut is_current) = (check(), self.has_file());
-        if !is_current && matches!(signature, Signature::UnknownKey) {
+        let is_doubted = !is_current && !matches!(signature, Signature::Good(_));
+        if is_doubted && (self.was_withdrawn(jwt) || self.predates_keys(jwt, LEEWAY_MS)) {
+            // Such tokens must not use up the fetch that the next key needs. An issuer may bring a
+            // key back or date its tokens back, so the keys are renewed soon all the same.
+            let soon = clock::instant() + QUIET;
+            self.state
+                .send_modify(|state| state.due = state.due.min(Some(soon)));
+            is_current = true;
+        } else if is_doubted {
             is_current = self.fetch_now().await;
             if is_current {
                 signature = check();
             }
+            // `iat` has whole seconds.
+            is_current |= self.predates_keys(jwt, 1_000);
             // A token without `kid` announces no new key, so keys that are in order suffice to refuse it.
             let state = self.state.borrow();
             is_current |= jwt.key_id.is_none()
@@ -168,6 +180,18 @@ impl Provider {
                 self.why_not_fetched()
             ))),
         }
+    }
+
+    fn was_withdrawn(&self, jwt: &Jwt<'_>) -> bool {
+        let state = self.state.borrow();
+        jwt.key_id.iter().any(|id| state.withdrawn.contains(id))
+    }
+
+    /// Whether the token was issued more than this long before the keys were last fetched.
+    fn predates_keys(&self, jwt: &Jwt<'_>, by_ms: u64) -> bool {
+        let fetched_ms = self.published().and_then(|own| own.fetched_ms);
+        let times = jwt.claims.issued_ms().zip(fetched_ms);
+        times.is_some_and(|(issued_ms, fetched_ms)| issued_ms + by_ms <= fetched_ms)
     }
 
     pub(super) async fn metadata(self: &Arc<Self>) -> Result<Arc<Metadata>, String> {
@@ -289,6 +313,9 @@ impl Provider {
             if state.problem.take().is_some() || state.published.is_none() {
                 tracing::info!(target: LOG, %issuer, keys = published.keys.count(), "the issuer's keys were fetched");
             }
+            let former = before.iter().flat_map(|own| own.keys.ids());
+            let gone = former.chain(&state.withdrawn).filter(|id| published.keys.ids().all(|own| own != *id));
+            state.withdrawn = gone.take(KEYS_MAX).cloned().collect();
             state.published = Some(Arc::new(published));
             (state.is_fetching, state.failures) = (false, 0);
             state.due = Some(clock::instant() + lasts);

@@ -217,6 +217,11 @@ impl<'a> SignIn<'a> {
                 "your access to this gateway is revoked".into(),
             ));
         }
+        if self.view.undecided(&identity, None, 0).is_some() {
+            let why =
+                "your token leaves out a claim on which a revocation depends, such as your groups";
+            return Err(SignInError::Refused(why.into()));
+        }
         Ok(Arrival {
             identity: Arc::new(identity),
             carried,

@@ -17,18 +17,25 @@ pub use refusals::BoundRefusals;
 pub use server::ServerMetrics;
 pub use table::{Kind, Row, TABLE};
 
+use crate::lock;
 use foldhash::fast::RandomState;
 use histogram::{Histogram, STAGE_BOUNDS_NS};
 use metrics::{Counter, Gauge, Key, Label, Level, Metadata, Recorder as _};
 use metrics_exporter_prometheus::{PrometheusBuilder, PrometheusRecorder, formatting};
 use operations::Operations;
-use proto::{admin::AuditStatus, id::ServerName};
+use proto::{
+    admin::{
+        AuditStatus,
+        troubles::{FILES_DIFFER, KINDS, Trouble},
+    },
+    id::ServerName,
+};
 use std::{
-    collections::{BTreeMap, HashMap},
+    collections::{BTreeMap, HashMap, HashSet},
     fmt,
     sync::{
-        Arc, OnceLock, PoisonError, RwLock,
-        atomic::{AtomicU64, Ordering::Relaxed},
+        Arc, Mutex, OnceLock, PoisonError, RwLock,
+        atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
     },
     time::Duration,
 };
@@ -53,6 +60,10 @@ pub struct Metrics {
     spans_dropped: Words<1>,
     ledger: Arc<Ledger>,
     audit: OnceLock<Box<dyn Fn() -> AuditStatus + Send + Sync>>,
+    has_backup_failed: AtomicBool,
+    troubles: Mutex<Vec<Trouble>>,
+    /// The servers of the active view, once there is one.
+    configured: Mutex<Option<HashSet<ServerName>>>,
 }
 
 /// A request's stages that are timed.
@@ -96,7 +107,10 @@ impl Metrics {
             let result = vec![Label::new("result", result)];
             registry.counter(RELOADS, result).increment(0);
         }
-        Arc::new(Self {
+        let metrics = Arc::new(Self {
+            has_backup_failed: AtomicBool::new(false),
+            troubles: Mutex::default(),
+            configured: Mutex::default(),
             bounds: BoundRefusals::default(),
             servers: RwLock::default(),
             stages: Stage::ALL.map(|_| Histogram::new(STAGE_BOUNDS_NS)),
@@ -107,7 +121,9 @@ impl Metrics {
             ledger: Arc::new(Ledger::new(&registry)),
             audit: OnceLock::new(),
             registry,
-        })
+        });
+        metrics.set_troubles(Vec::new());
+        metrics
     }
 
     /// The handles of the ledger and of what is leased.
@@ -214,6 +230,31 @@ impl Metrics {
     /// Notes whether a scheduled backup was made.
     pub fn backup(&self, ok: bool) {
         self.registry.set(BACKUP_OK, f64::from(u8::from(ok)));
+        self.has_backup_failed.store(!ok, Relaxed);
+    }
+    pub fn has_backup_failed(&self) -> bool {
+        self.has_backup_failed.load(Relaxed)
+    }
+    pub fn certificate_end(&self, unix_ms: u64) {
+        self.registry.set(CERTIFICATE_END, (unix_ms / 1_000) as f64);
+    }
+    pub fn set_troubles(&self, all: Vec<Trouble>) {
+        // No node can tell that by itself, so Prometheus compares their digests.
+        for kind in KINDS.iter().filter(|kind| **kind != FILES_DIFFER) {
+            let is_found = all.iter().any(|own| own.is(*kind));
+            let gauge = self
+                .registry
+                .gauge(TROUBLE, vec![Label::new("kind", kind.name)]);
+            gauge.set(u8::from(is_found));
+        }
+        *lock(&self.troubles) = all;
+    }
+    pub fn troubles(&self) -> Vec<Trouble> {
+        lock(&self.troubles).clone()
+    }
+    /// Other servers than these have no gauges from now on.
+    pub fn set_servers(&self, names: impl Iterator<Item = ServerName>) {
+        *lock(&self.configured) = Some(names.chain([ServerName::new(OTHER)]).collect());
     }
     /// Sets the age of what is known of the control plane; `None`: nothing was ever confirmed.
     pub fn control_age(&self, age: Option<Duration>) {
@@ -247,9 +288,8 @@ impl Metrics {
             server.add_up_threads();
         }
         let recorder = self.registry.recorder.as_ref();
-        let mut out = recorder
-            .map(|own| own.handle().render())
-            .unwrap_or_default();
+        let all = recorder.map(|own| own.handle().render());
+        let mut out = self.without_removed_servers(&all.unwrap_or_default());
         for Row { name, help, .. } in TABLE.iter().filter(|row| row.kind == Kind::Histogram) {
             formatting::write_help_line(&mut out, name, None, None, help);
             formatting::write_type_line(&mut out, name, None, None, "histogram");
@@ -271,6 +311,21 @@ impl Metrics {
             }
         }
         out
+    }
+
+    /// The exporter cannot forget a series, and a gauge that nobody sets any more would lie.
+    fn without_removed_servers(&self, text: &str) -> String {
+        let configured = lock(&self.configured);
+        let is_removed = |line: &str| {
+            let (name, rest) = line.split_once("{server=\"")?;
+            let is_gauge = TABLE
+                .iter()
+                .any(|row| row.name == name && row.kind == Kind::Gauge);
+            Some(is_gauge && !configured.as_ref()?.contains(rest.split_once('"')?.0))
+        };
+        text.split_inclusive('\n')
+            .filter(|line| is_removed(line) != Some(true))
+            .collect()
     }
 }
 
@@ -369,8 +424,12 @@ impl Registry {
         let registry = Self {
             recorder: Some(recorder),
         };
-        // A series without labels is there from the start.
-        for row in TABLE.iter().filter(|row| row.labels.is_empty()) {
+        // A series without labels is there from the start, unless it is about something optional.
+        let is_optional = |row: &Row| [BACKUP_OK, CERTIFICATE_END].contains(&row.name);
+        for row in TABLE
+            .iter()
+            .filter(|row| row.labels.is_empty() && !is_optional(row))
+        {
             match row.kind {
                 Kind::Counter => drop(registry.counter(row.name, vec![])),
                 Kind::Gauge => drop(registry.gauge(row.name, vec![])),

@@ -27,7 +27,7 @@ pub struct ServerMetrics {
     upstream_errors: Words<1>,
     finds: Words<2>,
     rules_applied: Words<1>,
-    /// The latency of forwarded calls of tools, and of all other requests, some of which last for hours.
+    /// The latency of forwarded calls of tools, and of all other requests.
     pub(super) latency: [Histogram; 2],
     /// Of those others: calls of tools, and requests that were denied or failed.
     stopped: AtomicU64,
@@ -94,6 +94,22 @@ impl ServerMetrics {
         }
         let was_forwarded = is_call && !matches!(decision, "deny" | "refuse");
         self.latency[usize::from(!was_forwarded)].record(nanos);
+        self.count_other(decision, code, is_call, was_forwarded);
+    }
+    /// Counts a stream that only listened. Its length is its client's choice, and no latency.
+    pub(crate) fn stream_finished(&self, decision: &'static str, code: &'static str) {
+        if (decision, code) == ("allow", "none") {
+            return self.of_threads.get_or_default().allowed.add(1);
+        }
+        self.count_other(decision, code, false, false);
+    }
+    fn count_other(
+        &self,
+        decision: &'static str,
+        code: &'static str,
+        is_call: bool,
+        was_forwarded: bool,
+    ) {
         // A call that an operator or its client has ended says nothing about the server.
         if decision == "error" && !matches!(code, "stopped" | "session_ended") {
             self.count_error(is_call);

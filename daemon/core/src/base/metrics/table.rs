@@ -39,9 +39,9 @@ metrics! {
     STAGE: Histogram "tollgate_stage_seconds" ["stage"]
         "Seconds spent in each stage of a request: identify, scan, decide, forward, relay.";
     REQUEST: Histogram "tollgate_request_seconds" ["server"]
-        "Seconds from a request's arrival to the end of its reply.";
+        "Seconds from a request's arrival to the end of its reply, without streams that only listen.";
     IN_FLIGHT: Gauge "tollgate_in_flight" ["server"]
-        "Calls that were forwarded and have not ended.";
+        "Calls that were forwarded and have not ended, without streams that only listen.";
     CONNECTIONS: Gauge "tollgate_connections" []
         "Open connections of clients.";
     SESSIONS: Gauge "tollgate_sessions" []
@@ -82,6 +82,10 @@ metrics! {
         "A number for the grants, policies and servers in this node's files. It is equal on nodes that agree, and 0 where there are none.";
     BACKUP_OK: Gauge "tollgate_backup_last_success" []
         "1 if the last scheduled backup was made, 0 if it failed. It is absent without a schedule.";
+    CERTIFICATE_END: Gauge "tollgate_certificate_end_timestamp_seconds" []
+        "When the first of the listeners' certificates expires, seconds since 1970. It is absent without TLS.";
+    TROUBLE: Gauge "tollgate_trouble" ["kind"]
+        "1 while this node finds a trouble of this kind, else 0. Only the leader finds all troubles of the ledger.";
     LEDGER_LEADER: Gauge "tollgate_ledger_leader" []
         "1 if this node knows a leader of the ledger, else 0.";
     LEDGER_OUTSTANDING: Gauge "tollgate_ledger_outstanding" []

@@ -48,6 +48,8 @@ pub struct Standing {
     lacks_scopes: bool,
     /// The grants that it fits, or would fit with one more scope, by their places in [`View::people`].
     grants: Box<[(usize, Option<Box<str>>)]>,
+    /// The places of the grants and revocations that depend on a claim which it withholds.
+    undecided: Box<[usize]>,
 }
 
 impl Identity {
@@ -209,6 +211,7 @@ impl View {
             return standing.clone();
         }
         let (claims, mut is_revoked, mut grants) = (identity.claims(), false, Vec::new());
+        let mut undecided = Vec::new();
         for (place, key) in self.people.iter().enumerate() {
             let Some(Grant {
                 who: Some(who),
@@ -218,6 +221,7 @@ impl View {
             else {
                 continue;
             };
+            undecided.extend(who.undecided_by(&claims, *revoked).map(|_| place));
             if *revoked {
                 is_revoked |= who.revokes(&claims);
                 continue;
@@ -235,6 +239,7 @@ impl View {
             is_revoked,
             lacks_scopes: scopes.any(|scope| !claims.has_scope(scope)),
             grants: grants.into(),
+            undecided: undecided.into(),
         };
         kept.insert(Arc::new(standing)).clone()
     }
@@ -249,6 +254,30 @@ impl View {
             let grant = self.grants.get(self.people.get(*place)?)?;
             grant.lives(at_ms).then_some((grant, lacking.as_deref()))
         })
+    }
+
+    /// The revocation that cannot be decided for a person. Or else the grant for this server that
+    /// cannot, if it comes before each one that they are known to have there.
+    pub fn undecided(
+        &self,
+        identity: &Identity,
+        server: Option<&str>,
+        at_ms: u64,
+    ) -> Option<&Arc<Grant>> {
+        let standing = self.standing(identity);
+        let at = |place: usize| Some((place, self.grants.get(self.people.get(place)?)?));
+        let applies = |grant: &Grant| server.is_some() && grant.lives(at_ms) && grant.names(server);
+        let mut undecided = standing.undecided.iter().filter_map(|place| at(*place));
+        if let Some((_, revocation)) = undecided.clone().find(|(_, grant)| grant.revoked) {
+            return Some(revocation);
+        }
+        let (first, grant) = undecided.find(|(_, grant)| applies(grant))?;
+        let held = standing
+            .grants
+            .iter()
+            .filter(|(place, lacking)| *place < first && lacking.is_none());
+        let mut held = held.filter_map(|(place, _)| at(*place));
+        (!held.any(|(_, grant)| applies(grant))).then_some(grant)
     }
 
     /// Every grant that is for a person, with the scopes that their token has or with one more.
@@ -288,6 +317,10 @@ impl View {
         if standing.is_revoked {
             return Err(AccessDenied::PersonRevoked);
         }
+        let has_doubts = !standing.undecided.is_empty();
+        if has_doubts && self.undecided(identity, server, at_ms).is_some() {
+            return Err(AccessDenied::ClaimWithheld);
+        }
         let (mut has_grant, mut lacks_scope) = (false, false);
         for (grant, lacking) in self.candidates(&standing, at_ms) {
             has_grant |= lacking.is_none();
@@ -310,6 +343,7 @@ impl View {
             Some(server) if has_grant && !self.servers.contains_key(server) => {
                 AccessDenied::NoServer
             }
+            None if has_doubts => AccessDenied::ClaimWithheld,
             _ => AccessDenied::NoGrant,
         })
     }
@@ -357,6 +391,9 @@ impl View {
                 let name = binding.server.name.clone();
                 copy.servers.insert(name, binding.clone());
             }
+        }
+        if copy.servers.is_empty() && !self.standing(person).undecided.is_empty() {
+            return Err(AccessDenied::ClaimWithheld);
         }
         Ok(Arc::new(PersonalGrant {
             person: person.clone(),

@@ -147,6 +147,9 @@ pub fn log_denial(
     let reason = match row.label {
         "no_grant" => "no grant's `who` matches it there",
         "person_revoked" => "a revoked grant matches it",
+        "claim_withheld" => {
+            "a grant or a revocation depends on a claim that the provider has left out"
+        }
         "insufficient_scope" => "it lacks a scope",
         "grant_unresolved" => "its grant cannot be used on this node",
         "token_unconfirmed" => "no leader has confirmed this node's grants lately",

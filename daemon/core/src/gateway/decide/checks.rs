@@ -229,6 +229,7 @@ impl<'a> Checks<'a> {
             self.claims().note_question(earlier);
         }
         Err(without_quota(refused, charges, policy, |denial| {
+            recorder.rule_message(denial);
             denied(denial, recorder)
         }))
     }

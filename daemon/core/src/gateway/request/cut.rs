@@ -37,6 +37,7 @@ fn is_revoked(view: &View, caller: &Caller, at_ms: u64) -> bool {
     denied.is_some_and(|denied| match denied {
         AccessDenied::Revoked
         | AccessDenied::PersonRevoked
+        | AccessDenied::ClaimWithheld
         | AccessDenied::OtherServer
         | AccessDenied::NoGrant => true,
         // A grant that only has a new token keeps its work.

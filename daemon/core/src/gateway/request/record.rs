@@ -244,7 +244,7 @@ impl Recorder {
     }
     /// Notes that the request came back from its server, and will be sent again.
     pub fn returned(&mut self) {
-        if std::mem::take(&mut self.forwarded) {
+        if std::mem::take(&mut self.forwarded) && !self.only_listens() {
             self.caller.metrics.call_ended();
         }
     }
@@ -274,7 +274,14 @@ impl Recorder {
         if let Some(report) = &self.report {
             report.note_forwarding(&mut self.record);
         }
-        self.caller.metrics.call_started();
+        if !self.only_listens() {
+            self.caller.metrics.call_started();
+        }
+    }
+    /// Whether the request opens a stream for notifications.
+    #[inline]
+    fn only_listens(&self) -> bool {
+        self.record.verb == "GET" || self.record.method.as_deref() == Some("subscriptions/listen")
     }
     /// The permit of a call whose entry in the journal must be synced before it is sent: one that a person has approved.
     #[inline]

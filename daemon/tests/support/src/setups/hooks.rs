@@ -120,8 +120,10 @@ impl<'l> HookedCall<'l> {
             now + hour
         };
         for name in [".mcp.json", ".codex/config.toml"] {
-            let path = self.laptop.path(&format!("{}/{name}", self.folder));
-            let _ = std::fs::File::open(path).and_then(|file| file.set_modified(written));
+            for folder in [&*self.folder, "home"] {
+                let path = self.laptop.path(&format!("{folder}/{name}"));
+                let _ = std::fs::File::open(path).and_then(|file| file.set_modified(written));
+            }
         }
         let settings = self.laptop.json(self.settings);
         let groups = settings["hooks"][event].as_array().unwrap().iter();

@@ -132,11 +132,12 @@ impl Drop for Recorder {
         if self.left_ns.is_some() {
             self.note_silence();
         }
+        let only_listens = self.only_listens();
         let record = &mut self.record;
-        if self.forwarded {
+        if self.forwarded && !only_listens {
             self.caller.metrics.call_ended();
         }
-        if let Some(relayed_ns) = self.relayed_ns {
+        if let Some(relayed_ns) = self.relayed_ns.filter(|_| !only_listens) {
             self.worker
                 .shared
                 .metrics
@@ -148,12 +149,18 @@ impl Drop for Recorder {
                 self.caller.metrics.rule_applied("set");
             }
         }
-        self.caller.metrics.finished(
-            record.decision,
-            record.code.unwrap_or("none"),
-            record.latency_us,
-            record.tool.is_some(),
-        );
+        let metrics = &self.caller.metrics;
+        let code = record.code.unwrap_or("none");
+        if only_listens {
+            metrics.stream_finished(record.decision, code);
+        } else {
+            metrics.finished(
+                record.decision,
+                code,
+                record.latency_us,
+                record.tool.is_some(),
+            );
+        }
         if (self.trace.as_mut()).is_some_and(|trace| trace.finish(record, self.arrived.boot_ns))
             && let Some(trace) = self.trace.take()
         {

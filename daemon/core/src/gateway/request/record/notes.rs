@@ -74,15 +74,15 @@ impl Recorder {
         self.record.approval = Some(id);
     }
     /// Notes the sentence of the written rule that denies a call. Only the policy's own text is
-    /// kept, since a sentence that was made for this call may quote its arguments.
+    /// kept, or what a limit says, since other sentences may quote the call's arguments.
     #[cold]
     pub fn rule_message(&mut self, denial: &Denial<'_>) {
-        if let Cow::Borrowed(message) = &denial.message
-            && denial.code == Code::Rule
+        let is_written = matches!(denial.message, Cow::Borrowed(_)) && denial.code == Code::Rule;
+        if (is_written || denial.code == Code::Limit)
             && denial.rule.starts_with('/')
-            && !message.is_empty()
+            && !denial.message.is_empty()
         {
-            self.notes().message = Some((*message).to_owned());
+            self.notes().message = Some(denial.message.to_string());
         }
     }
     /// Notes the denial that shadow mode does not enforce.
