@@ -38,6 +38,13 @@ const REPLY_TIME_MAX: Duration = Duration::from_secs(30);
 const REMARKS_MAX: usize = 100;
 const DIFFERENCES_MAX: usize = 1_000;
 
+fn is_same_grant(change: &Change, stored: &proto::control::Control) -> bool {
+    let read = |body: Option<&[u8]>| serde_json::from_slice::<serde_json::Value>(body?).ok();
+    let present = stored.get(change.kind, &change.name);
+    let present = read(present.and_then(|own| own.body.as_deref()));
+    change.kind == Kind::Grant && present.is_some() && present == read(change.body.as_deref())
+}
+
 pub(super) async fn apply(
     state: &AdminState,
     caller: &Caller,
@@ -64,13 +71,17 @@ pub(super) async fn apply(
     let planned = spawn_blocking(move || plan(&planned, &control, request.prune, &by)).await;
     let Plan {
         mut changes,
-        unchanged,
+        mut unchanged,
         mut remarks,
     } = planned
         .map_err(|error| untouched(StatusCode::SERVICE_UNAVAILABLE, &error.to_string()))?
         .map_err(|problems| untouched(StatusCode::UNPROCESSABLE_ENTITY, &problems.join("\n")))?;
     let prepared = super::imported::prepare(state, &writer, &mut changes).await;
     prepared.map_err(|error| untouched(StatusCode::CONFLICT, &error.to_string()))?;
+    // A key that an earlier release in the cluster would reject may have been the only change.
+    let (stored, planned) = (state.cluster.control().borrow().clone(), changes.len());
+    changes.retain(|(_, change)| !is_same_grant(change, &stored));
+    unchanged += planned - changes.len();
     let checked = writer.check(changes.iter().map(|(_, change)| change.clone()).collect());
     let checked = checked.await.map_err(|error| match error {
         WriteError::Objection(Objection::Unreadable(why)) => {

@@ -17,7 +17,7 @@ use ::cluster::{handle::Handle, wire::SPENT_RULES};
 use proto::{
     admin::{COUNTERS_MAX, Counter, GetLimits, Limits, LostQuota, UsedUp, members::Holder},
     limit::{
-        CounterKey, Kind, Limit, Scale, Scope,
+        CounterKey, Kind, Limit, Scale, Scope, identity,
         ledger::{Counters, ROWS_MAX, Row},
     },
     time::{Now, rfc3339},
@@ -336,7 +336,7 @@ fn joined_all(
     let mut of_reused_ids = BTreeMap::new();
     for limit in from.view.into_iter().flat_map(GrantLimit::all) {
         if limit.limit.scope == Scope::Grant && limit.is_of_reused_id() {
-            of_reused_ids.insert((limit.limit.identity, limit.grant), limit.counter(&secret));
+            of_reused_ids.insert((limit.limit.identity, limit.grant), limit.owner);
         }
         if identities.contains(&limit.limit.identity)
             && let Some(key) = limit.counter(&secret)
@@ -351,10 +351,13 @@ fn joined_all(
         if let Some(scope_value) = scopes.get(&row.key) {
             counter.scope_value = (*scope_value).to_owned();
         }
-        let present = of_reused_ids
-            .get(&(row.identity, &*counter.scope_value))
-            .copied();
-        if present.flatten().is_some_and(|key| key != row.key) {
+        // A value that was shortened for display does not give the counter's key.
+        let value = counter.key.as_deref();
+        let owner = of_reused_ids.get(&(row.identity, &*counter.scope_value));
+        let present = owner
+            .filter(|_| value.is_none_or(|value| !value.ends_with('…')))
+            .map(|owner| identity::counter_key(&secret, row.identity, owner, value));
+        if present.is_some_and(|key| key != row.key) {
             counter.scope_value.insert_str(0, "deleted:");
         }
         counter

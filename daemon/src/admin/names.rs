@@ -53,7 +53,7 @@ pub(super) struct GrantLimit<'a> {
     /// Whose counter the grant's calls are charged to, unless they belong to a session: grant id, server name or `*`.
     pub(super) scope_value: &'a str,
     /// What stands for the grant in the keys of its counters.
-    owner: &'a str,
+    pub(super) owner: &'a str,
 }
 
 impl<'a> GrantLimit<'a> {

@@ -176,11 +176,14 @@ impl GatewayNote {
 
     /// Whether the gateway reads this file.
     pub fn is_of(&self, config: &Path) -> bool {
-        let own = self
-            .config
-            .as_deref()
-            .and_then(|own| own.canonicalize().ok());
-        own.is_some() && own == config.canonicalize().ok()
+        // A gateway goes on serving while its file is missing.
+        let real = |path: &Path| {
+            path.canonicalize()
+                .or_else(|_| std::path::absolute(path))
+                .ok()
+        };
+        let own = self.config.as_deref().and_then(real);
+        own.is_some() && own == real(config)
     }
 }
 

@@ -46,7 +46,7 @@ pub(super) async fn status(state: &AdminState, stops: Vec<admin::stop::Stop>) ->
             let failing = view
                 .deciders
                 .keys()
-                .filter_map(|name| state.failing_deciders.warning(name));
+                .filter_map(|name| state.failing_deciders.warning(name, view));
             failing.chain(super::pins::warnings(state, view))
         }),
     );

@@ -193,7 +193,7 @@ fn of_view(state: &AdminState, view: &View) -> Vec<Trouble> {
     let deciders = view
         .deciders
         .keys()
-        .filter_map(|name| state.failing_deciders.warning(name));
+        .filter_map(|name| state.failing_deciders.warning(name, view));
     inactive
         .chain(commands.map(|why| troubles::COMMAND.with(why)))
         .chain(issuers.map(|why| troubles::ISSUER.with(why)))

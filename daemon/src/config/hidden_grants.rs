@@ -1,12 +1,15 @@
 //! Finds the grants for people that an earlier one keeps from applying. The first grant that
 //! matches a person decides, and its author may not have chosen that order.
 
-use crate::view::{DefinedIn, Grant, View};
+use crate::{
+    clock,
+    view::{DefinedIn, Grant, View},
+};
 use std::{collections::HashMap, sync::Arc};
 
-/// Most notes, and most earlier grants that each grant is compared with.
+/// Most notes, and most pairs of grants that are compared.
 const NOTES_MAX: usize = 20;
-const EARLIER_MAX: usize = 200;
+const PAIRS_MAX: usize = 1_000_000;
 
 /// A note for each grant that is hidden, with its id. `is_of_interest` selects the grants of which
 /// one must be involved, and `rank` tells that of a stored one.
@@ -16,24 +19,31 @@ pub(crate) fn notes(
     rank: impl Fn(&str) -> Option<u32>,
 ) -> Vec<(&str, String)> {
     // A grant for one person can hide only another for the same one.
-    let mut earlier = HashMap::<_, Vec<&Arc<Grant>>>::new();
+    let mut earlier = HashMap::<_, Vec<(&Arc<Grant>, bool)>>::new();
     let mut found = Vec::new();
-    for grant in view.grants_of_people().filter(|own| !own.revoked) {
+    let mut budget = 0..PAIRS_MAX;
+    let now_ms = clock::now().unix_ms;
+    let is_active =
+        |grant: &Grant| !grant.revoked && grant.expires_ms.is_none_or(|end| now_ms < end);
+    for grant in view.grants_of_people().filter(|own| is_active(own)) {
         let person = grant.who.as_ref().and_then(|who| who.person());
         let lists = [
             earlier.get(&None),
             person.and_then(|_| earlier.get(&person)),
         ];
-        let others = lists.into_iter().flatten().flatten().take(EARLIER_MAX);
-        let is_involved = |other: &&&Arc<Grant>| is_of_interest(other) || is_of_interest(grant);
-        let note = others
-            .filter(is_involved)
-            .find_map(|other| note(other, grant, &rank));
+        let is_involved = is_of_interest(grant);
+        let note = (lists.into_iter().flatten().flatten())
+            .filter(|(_, is_other_involved)| is_involved || *is_other_involved)
+            .zip(&mut budget)
+            .find_map(|((other, _), _)| note(other, grant, &rank));
         found.extend(note.map(|note| (&*grant.id, note)));
         if found.len() == NOTES_MAX {
             break;
         }
-        earlier.entry(person).or_default().push(grant);
+        earlier
+            .entry(person)
+            .or_default()
+            .push((grant, is_involved));
     }
     found
 }

@@ -8,7 +8,7 @@ use std::{collections::BTreeMap, io, path::Path};
 
 const VERSION: u32 = 1;
 
-/// The `id` of each revoked grant with its `who` or its tokens, by the path of its file.
+/// The `id` of each revoked grant with its `who` or its tokens, by its entry of `grants_files`.
 pub(crate) type Revocations = BTreeMap<String, Vec<Value>>;
 
 #[derive(Serialize, Deserialize)]

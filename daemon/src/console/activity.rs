@@ -275,7 +275,8 @@ async fn export(visit: Visit) -> Reply {
 }
 
 async fn lines(visit: &Visit, filter: &Filter) -> Result<Markup, Failure> {
-    let found = followed::lines(visit, filter.lines(ROWS)).await?;
+    let mut found = followed::lines(visit, filter.lines(ROWS)).await?;
+    rows::note_open_approvals(visit, &mut found.lines).await;
     let is_filtered = !visit.parts().1.is_empty();
     Ok(html! {
         (ui::gaps(&found.unheard, &found.remarks))
@@ -383,7 +384,10 @@ pub(super) async fn recent(visit: &Visit, filter: &str, value: &str) -> Markup {
     };
     let body = match followed::lines(visit, request).await {
         Ok(found) if found.lines.is_empty() => ui::nothing("No tool was called in the last hour."),
-        Ok(found) => rows::show(visit, &found.lines),
+        Ok(mut found) => {
+            rows::note_open_approvals(visit, &mut found.lines).await;
+            rows::show(visit, &found.lines)
+        }
         Err(failure) => failure.part(),
     };
     ui::card(

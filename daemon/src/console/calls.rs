@@ -37,7 +37,7 @@ pub(super) fn decision(line: &AuditLine) -> Markup {
         },
         (Some("deny"), Some("approval")) => match other(line, "consent") {
             Some("refused") => ui::state(Tone::Bad, "refused"),
-            _ if is_waiting(line) => ui::state(Tone::Warn, "waiting"),
+            Some("open") => ui::state(Tone::Warn, "waiting"),
             _ => ui::state(Tone::Warn, "not approved"),
         },
         (Some("deny"), _) => ui::state(Tone::Bad, "denied"),
@@ -52,11 +52,6 @@ pub(super) fn decision(line: &AuditLine) -> Markup {
         (Some(word), _) => ui::state(Tone::Plain, word),
         (None, _) => ui::state(Tone::Plain, &line.event),
     }
-}
-
-/// Whether its approval was still open when the request ended.
-fn is_waiting(line: &AuditLine) -> bool {
-    other(line, "consent").map_or(other(line, "approval").is_some(), |own| own == "open")
 }
 
 /// The tool, resource or prompt that was asked for, or else what the line is about.
@@ -96,6 +91,15 @@ fn below_project(json: &str, project: &str) -> Option<String> {
     Some(Value::Object(arguments).to_string())
 }
 
+/// The end of a sentence, with the name of the limit that has denied a call.
+fn of_counter(line: &AuditLine) -> String {
+    let parts = line
+        .rule
+        .as_deref()
+        .and_then(|rule| rule.split_once("/limits/"));
+    parts.map_or_else(String::new, |(_, name)| format!(": {name}"))
+}
+
 /// Why it ended as it did, and what the rules have done to it. It is empty for most calls.
 pub(super) fn why(line: &AuditLine) -> String {
     let of_event = other(line, "reason").filter(|_| line.decision.is_none());
@@ -107,7 +111,7 @@ pub(super) fn why(line: &AuditLine) -> String {
         (Some("approval"), Some("expired")) => return "Nobody answered in time.".to_owned(),
         (Some(code), _) => {
             match other(line, "message").filter(|_| matches!(code, "rule" | "limit")) {
-                Some(message) => format!("{}.", message.trim_end_matches('.')),
+                Some(message) => format!("{}{}.", message.trim_end_matches('.'), of_counter(line)),
                 None => reasons::sentence(code, line.rule.as_deref().unwrap_or_default()),
             }
         }
@@ -146,6 +150,10 @@ mod tests {
             (
                 json!({ "code": "limit", "message": "Limit of 3 per day reached (grant)." }),
                 "Limit of 3 per day",
+            ),
+            (
+                json!({ "code": "limit", "message": "No more.", "rule": "/tools/t/limits/budget" }),
+                "No more: budget.",
             ),
             (
                 json!({ "code": "mask", "rule": "(placeholder)" }),

@@ -161,7 +161,8 @@ pub(super) fn check_changes(
     }
     let approvers = approvers.into_iter().map(|why| format!("warning: {why}"));
     let warnings = unmatched.chain(approvers).map(Remark::warning);
-    let is_changed = |grant: &Grant| changed.contains(&(Kind::Grant, &*grant.id));
+    let has_sets = changes.iter().any(|change| change.kind == Kind::Access);
+    let is_changed = |grant: &Grant| has_sets || changed.contains(&(Kind::Grant, &*grant.id));
     let hidden = hidden_grants::notes(&after, is_changed, |id| builder.rank(id));
     let notes = hidden.into_iter().map(|(id, note)| Remark {
         severity: Severity::Note,

@@ -93,7 +93,7 @@ pub fn plan(
             extra.partition(|own| prune && is_only_imported(own));
         if let [Resource { name, .. }, ..] = &imported[..] {
             plan.remarks.push(format!(
-                "note: imported grants that no folder has had are kept: {}, such as `{name}`. `tollgate grant delete` deletes one",
+                "warning: imported grants are kept unless a folder has had them since all nodes were upgraded: {}, such as `{name}`. `tollgate grant delete` deletes one",
                 imported.len()
             ));
         }

@@ -44,7 +44,7 @@ class Watched:
             "scrape_configs": [{"job_name": "tollgate", "static_configs": targets}],
         }))
         stage.spawn("prometheus", self.port, "prometheus", f"--web.listen-address=127.0.0.1:{self.port}",
-                    "--storage.tsdb.path=series")
+                    "--config.file=prometheus.yml", "--storage.tsdb.path=series")
 
     def write(self, name: str, cluster: Json | None = None, **more: object) -> None:
         own = {"listeners": [{"address": f"127.0.0.1:{self.ports[name]}"}], "admin": {"socket": f"{name}.sock"},
@@ -172,6 +172,7 @@ def cluster(stage: Stage) -> None:
     job.expect_silence()
     job.edit("b", policies=limited(900))
     job.expect("files_differ", "limits_differ")
+    job.call("d")
     job.kill("d")
     job.start("d", LD_PRELOAD=FAKETIME, FAKETIME="+20s", DONT_FAKE_MONOTONIC="1")
     job.expect("wrong_clock", "lost_quota", calling="d")

@@ -153,16 +153,16 @@ impl FileSink {
         let is_left = |open: &mut Open| {
             found.is_none_or(|found| !found.is_same_file(&open.stamp) || found.length < open.bytes)
         };
-        let Some(left) = self.open.take_if(is_left) else {
+        let Some(left) = self.open.take_if(is_left).filter(|left| left.bytes > 0) else {
             return;
         };
-        let is_gone = FileStamp::of(&left.file)
-            .is_ok_and(|now| left.bytes > 0 && (now.links == 0 || now.length < left.bytes));
-        if is_gone && !self.closed.has_copy_of(left.bytes) {
+        let is_gone =
+            FileStamp::of(&left.file).is_ok_and(|now| now.links == 0 || now.length < left.bytes);
+        if is_gone && !self.closed.foreign_lengths().contains(&(left.bytes as u32)) {
             tracing::warn!(target: LOG, "audit: the open file was deleted or emptied, and its records with it");
-            if let Err(error) = self.closed.note_deleted(unix_ms) {
-                tracing::warn!(target: LOG, %error, "audit: the deletion cannot be noted for readers");
-            }
+        }
+        if let Err(error) = self.closed.note_taken(left.bytes, unix_ms) {
+            tracing::warn!(target: LOG, %error, "audit: the loss of the file cannot be noted for readers");
         }
     }
 
@@ -229,6 +229,7 @@ impl sink::Out for FileSink {
     }
 
     fn reopen(&mut self) {
+        self.check_path(crate::base::clock::now().unix_ms);
         self.open = None;
     }
 

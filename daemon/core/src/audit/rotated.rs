@@ -3,6 +3,7 @@
 use platform::sys::{self, FileExt as _};
 use proto::time::rfc3339;
 use std::{
+    collections::HashSet,
     ffi::OsString,
     fs::{self, File},
     io::{self, Write as _},
@@ -13,6 +14,9 @@ const LOG: &str = "daemon::audit::rotated";
 
 /// Shape of the time in a rotated file's name, `0` for any digit.
 const SHAPE: &[u8] = b"00000000T000000.000Z";
+
+/// Most files that are remembered as taken by another program.
+const TAKEN_MAX: usize = 4_096;
 
 /// Ends the name of a file with the lines that were saved from removed ones.
 pub(super) const REST: &str = ".rest";
@@ -73,18 +77,35 @@ impl RotatedFiles {
         Ok(files.filter(is_foreign).collect())
     }
 
-    /// Whether logrotate has made a whole copy of a file of this length, perhaps with gzip.
-    pub(super) fn has_copy_of(&self, bytes: u64) -> bool {
-        let is_copy = |path: &PathBuf| {
+    /// How many bytes each of logrotate's files may hold, modulo 2^32. That recognises a file
+    /// under any name, and after gzip.
+    pub(super) fn foreign_lengths(&self) -> HashSet<u32> {
+        let lengths = |path: PathBuf| {
             let file = File::open(path)?;
             let length = file.metadata()?.len();
             // A gzip file ends with the length of its content, modulo 2^32 (RFC 1952).
             let mut end = [0; 4];
             file.read_exact_at(&mut end, length.saturating_sub(4))?;
-            io::Result::Ok(length == bytes || end == (bytes as u32).to_le_bytes())
+            io::Result::Ok([length as u32, u32::from_le_bytes(end)])
         };
-        let copies = self.list_foreign().unwrap_or_default();
-        copies.iter().any(|path| is_copy(path).unwrap_or(false))
+        let files = self.list_foreign().unwrap_or_default().into_iter();
+        files.flat_map(lengths).flatten().collect()
+    }
+
+    /// Notes that another program has taken the open file away, so that readers miss it once
+    /// they cannot find it.
+    pub(super) fn note_taken(&self, bytes: u64, unix_ms: u64) -> io::Result<()> {
+        let known = fs::read_to_string(self.note("taken")).unwrap_or_default();
+        let mut lines: Vec<&str> = known.lines().collect();
+        if lines.len() >= TAKEN_MAX {
+            if let Some(until_ms) = self.deleted_until_ms() {
+                self.note_deleted(until_ms)?;
+            }
+            lines.drain(..TAKEN_MAX / 2);
+        }
+        let new = format!("{unix_ms} {}\n", bytes as u32);
+        lines.push(&new);
+        fs::write(self.note("taken"), lines.join("\n"))
     }
 
     /// A note for readers. Its name begins with a dot, so collectors skip it.
@@ -114,9 +135,16 @@ impl RotatedFiles {
                 .ok()
                 .filter(|_| !is_moved && !self.directory.join(name).exists())
         };
+        let lengths = self.foreign_lengths();
+        let lost_ms = |line: &str| {
+            let (taken_ms, bytes) = line.split_once(' ')?;
+            let is_lost = !lengths.contains(&bytes.parse().ok()?);
+            taken_ms.parse().ok().filter(|_| is_lost)
+        };
         read("present")
             .lines()
             .filter_map(missing_ms)
+            .chain(read("taken").lines().filter_map(lost_ms))
             .max()
             .max(read("deleted").trim().parse().ok())
     }

@@ -1,12 +1,17 @@
 //! Asks an outside decision server about a call, by the evaluation API of AuthZEN 1.0 (docs/src/deciders.md).
 
 use crate::{
-    base::{bounds::Bounds, clock, hash::sha256, view::Decider},
+    base::{
+        bounds::Bounds,
+        clock,
+        hash::sha256,
+        view::{Decider, View},
+    },
     net::{fetch::Request, http_client::HttpClient},
 };
 use bytes::Bytes;
 use dashmap::DashMap;
-use http::StatusCode;
+use http::{StatusCode, Uri};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use proto::{
     http1::FieldName, id::RequestId, identity::Claims, mask::secrets_in, policy::Target, printable,
@@ -71,33 +76,45 @@ impl AnswerKey {
     }
 }
 
-/// The deciders whose last question on this node got no answer: by name, with the reason and the
-/// time of the first failure.
+/// The deciders whose last question on this node got no answer: by name, with the reason, the
+/// time of the first failure, and the URL that was asked.
 #[derive(Debug, Default)]
-pub struct DeciderFailures(DashMap<String, (String, u64)>);
+pub struct DeciderFailures(DashMap<String, (String, u64, Option<Uri>)>);
 
 impl DeciderFailures {
-    pub fn note(&self, decider: &str, failure: Option<&String>, now_ms: u64) {
+    pub fn note(&self, decider: &str, view: &View, failure: Option<&String>, now_ms: u64) {
         match failure {
-            Some(why) => self
-                .0
-                .entry(decider.to_owned())
-                .or_insert((String::new(), now_ms))
-                .0
-                .clone_from(why),
+            Some(why) => {
+                let url = url_of(decider, view).cloned();
+                let same = self.0.get(decider).filter(|known| known.2 == url);
+                let since_ms = same.map_or(now_ms, |known| known.1);
+                self.0
+                    .insert(decider.to_owned(), (why.clone(), since_ms, url));
+            }
             None if self.0.contains_key(decider) => drop(self.0.remove(decider)),
             None => {}
         }
     }
 
-    /// A sentence for operators, if the decider is failing.
-    pub fn warning(&self, decider: &str) -> Option<String> {
-        let (why, since_ms) = &*self.0.get(decider)?;
+    /// A sentence for operators, if the decider is failing and this view still asks it there.
+    pub fn warning(&self, decider: &str, view: &View) -> Option<String> {
+        let (why, since_ms, url) = &*self.0.get(decider)?;
+        let mut asked = view
+            .policies
+            .values()
+            .flat_map(|own| &own.policy.uses.deciders);
+        if url.as_ref() != url_of(decider, view) || asked.all(|name| name != decider) {
+            return None;
+        }
         let since = proto::time::rfc3339(*since_ms);
         Some(format!(
             "decider {decider}: calls are denied for lack of an answer since {since}: {why}"
         ))
     }
+}
+
+fn url_of<'v>(decider: &str, view: &'v View) -> Option<&'v Uri> {
+    Some(&view.deciders.get(decider)?.target.url)
 }
 
 impl Question<'_> {

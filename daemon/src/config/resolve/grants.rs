@@ -188,14 +188,14 @@ impl Resolver<'_> {
                     }
                     resolver.fill_pointers(&node);
                     let revoked = grants.iter().filter(|grant| grant.revoked);
-                    revocations.insert(resolver.file.clone(), revoked.map(revocation).collect());
+                    revocations.insert(path.value.clone(), revoked.map(revocation).collect());
                 }
                 resolver.lossy = lossy;
             });
         }
         for path in emptied {
-            let kept = self.keep_revocations(path, data_dir, &mut known);
-            revocations.insert(self.label(path), kept);
+            let kept = self.keep_revocations(path, &config.grants_files, data_dir, &mut known);
+            revocations.insert(path.value.clone(), kept);
         }
         revocations.retain(|_, entries| !entries.is_empty());
         let sets = config.access.iter().flat_map(|(_, set)| set.servers.iter());
@@ -226,17 +226,24 @@ impl Resolver<'_> {
         }
     }
 
-    /// Applies and returns the revocations that a file had before it became empty.
+    /// Applies and returns the revocations that a file had before it became empty. It may have had
+    /// another name then, so those of files that are no longer listed count too.
     fn keep_revocations(
         &mut self,
         path: &Spanned<String>,
+        listed: &[Spanned<String>],
         data_dir: &Path,
         known: &mut Known<'_>,
     ) -> Vec<Value> {
         let file = self.label(path);
+        let is_of_another =
+            |name: &String| *name != path.value && listed.iter().any(|own| own.value == *name);
         let kept = match kept_revocations::read(data_dir) {
             _ if self.is_for_review => return Vec::new(),
-            Ok(mut all) => all.remove(&file).unwrap_or_default(),
+            Ok(mut all) => {
+                all.retain(|name, _| !is_of_another(name));
+                all.into_values().flatten().collect()
+            }
             // Another user may check the files without a right to the gateway's data.
             Err(error) if error.kind() == ErrorKind::PermissionDenied => Vec::new(),
             Err(error) => {

@@ -12,8 +12,30 @@ use crate::{
     hash::fingerprint,
 };
 use maud::{Markup, html};
-use proto::{admin::trail::AuditLine, time::parse_rfc3339};
+use proto::{
+    admin::{approvals::GetApprovals, trail::AuditLine},
+    time::parse_rfc3339,
+};
 use serde_json::Value;
+
+/// A record says only that its call has waited for an approval, which may be open still.
+pub(super) async fn note_open_approvals(visit: &Visit, lines: &mut [AuditLine]) {
+    if lines.iter().all(|line| line.approval.is_none()) {
+        return;
+    }
+    let request = GetApprovals {
+        closed: false,
+        skip: 0,
+        limit: None,
+    };
+    let open = visit.call(request).await.map(|found| found.approvals);
+    for approval in open.unwrap_or_default() {
+        let waiting = lines.iter_mut();
+        for line in waiting.filter(|line| line.approval.as_ref() == Some(&approval.id)) {
+            line.rest.entry("consent").or_insert("open".into());
+        }
+    }
+}
 
 pub(super) fn show(visit: &Visit, lines: &[AuditLine]) -> Markup {
     html! {

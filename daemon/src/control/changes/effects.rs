@@ -44,6 +44,8 @@ pub(super) enum Context<'v> {
     Served {
         /// The servers that any grant for people has after the change.
         open_to_people: BTreeSet<&'v str>,
+        /// People can sign in, perhaps with stored grants that the comparison does not have.
+        has_people: bool,
     },
     /// Each node combines stored documents with its own files, so changes are described by key.
     Stored,
@@ -55,6 +57,7 @@ impl<'v> Context<'v> {
         let servers = grants.flat_map(|grant| grant.servers.keys());
         Self::Served {
             open_to_people: servers.map(|name| &**name).collect(),
+            has_people: !view.auth.issuers.is_empty(),
         }
     }
 
@@ -62,10 +65,17 @@ impl<'v> Context<'v> {
         matches!(self, Self::Served { .. })
     }
 
+    fn may_have_people(&self) -> bool {
+        match self {
+            Self::Served { has_people, .. } => *has_people,
+            Self::Stored => true,
+        }
+    }
+
     /// Whether the callers of a grant that has lost a server may reach it in another way.
     fn may_reach(&self, grant: &Value, server: &str) -> bool {
         match self {
-            Self::Served { open_to_people } => {
+            Self::Served { open_to_people, .. } => {
                 has_who(grant) && grant["revoked"] != true && open_to_people.contains(server)
             }
             Self::Stored => has_who(grant) || !grant["access"].is_null(),
@@ -210,8 +220,8 @@ fn meaning(
         (Part::Grant, ["access"]) if items(key.was?) == items(key.is?) => {
             (Harmless, key.sentence.clone())
         }
-        // Where people pass on to another grant because of it, their grant says so.
-        (Part::Access, ["except"]) if context.is_served() && has_all(key.is, key.was) => {
+        // People whose grant loses a server pass on to the next one, which may allow more.
+        (Part::Access, ["except"]) if !context.may_have_people() && has_all(key.is, key.was) => {
             (Harmless, key.sentence.clone())
         }
         (Part::Server, ["pin"]) => {
@@ -255,8 +265,9 @@ fn is_harmless(part: Part, key: &ChangedKey<'_>) -> bool {
         (Part::Settings, ["audit", "sink", "file", "retain"]) => key.is == Some(&json!("required")),
         (Part::Settings, ["cluster", "when_silent"]) => key.is == Some(&json!("deny")),
         (Part::Settings, ["cluster", "commands_from_cluster"]) => key.is == Some(&json!(false)),
+        (Part::Settings, ["cluster", "backups", ..]) => key.is.is_some_and(|own| !own.is_null()),
         // At an endpoint, a caller gets only the servers of its grant.
-        (Part::Settings, ["cluster", "backups", ..] | ["endpoints", ..] | ["audit", "queue"])
+        (Part::Settings, ["endpoints", ..] | ["audit", "queue"])
         | (Part::Server, ["timeout" | "list_ttl"]) => true,
         _ => false,
     }

@@ -61,7 +61,7 @@ fn a_setting_is_harmless_only_in_the_direction_that_admits_nothing_more() {
             "cluster",
             json!({}),
             json!({ "backups": { "dir": "b" } }),
-            true,
+            false,
         ),
         (
             "cluster",
@@ -82,6 +82,17 @@ fn a_setting_is_harmless_only_in_the_direction_that_admits_nothing_more() {
         assert!(!widens(&wide, &narrow), "{key}");
         assert_eq!(widens(&narrow, &wide), !is_reversible, "{key}");
     }
+}
+
+#[test]
+fn a_longer_except_may_pass_people_on_to_a_wider_stored_grant() {
+    let [old, new] = [json!([]), json!(["t"])].map(|except| {
+        configuration(|own| {
+            own["auth"] = json!({ "issuer": "https://id.example.com", "audience": "gate" });
+            own["access"]["a"] = json!({ "servers": { "*": "p" }, "except": except });
+        })
+    });
+    assert!(compare(&old, &new).iter().any(Difference::may_allow_more));
 }
 
 #[test]

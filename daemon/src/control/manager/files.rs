@@ -3,8 +3,9 @@
 use super::{super::builder::conflicts, ActivationError, ViewManager};
 use crate::{
     clock,
-    config::{Loaded, kept_revocations},
+    config::{Loaded, hidden_grants, kept_revocations},
     settings::needs_restart,
+    view::{DefinedIn, Grant},
 };
 use proto::{
     admin::control::{kind_command, kind_word},
@@ -45,6 +46,12 @@ impl ViewManager {
         });
         for warning in warnings {
             tracing::warn!("{}", warning);
+        }
+        // Only a running gateway has both the grants of its files and the stored ones.
+        let is_new =
+            |own: &Grant| own.origin == DefinedIn::File && !self.files.has(Kind::Grant, &own.id);
+        for (_, note) in hidden_grants::notes(&view, is_new, |id| self.builder.rank(id)) {
+            tracing::warn!("{note}");
         }
         self.targets.reload_state.files.store(Some(files.clone()));
         let before = std::mem::replace(&mut self.files, files);

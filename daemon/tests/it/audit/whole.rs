@@ -143,6 +143,13 @@ fn a_search_has_every_call_after_logrotate_has_compressed_the_open_file() {
         std::fs::write(gate.path(&format!("audit.jsonl-{round}.gz")), packed).unwrap();
         std::fs::remove_file(&file).unwrap();
     }
+    gate.client("s", &token).call("echo", json!({}));
+    for round in 1..=3 {
+        std::fs::remove_file(gate.path(&format!("audit.jsonl-{round}.gz"))).unwrap();
+    }
+    let found = ask(&gate, &["audit", "--since", "1h", "--json"]);
+    assert_eq!(found.status.code(), Some(1), "{}", told(&found));
+    assert!(told(&found).contains("were deleted"), "{}", told(&found));
 }
 
 #[test]

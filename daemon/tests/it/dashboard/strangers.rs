@@ -39,6 +39,9 @@ fn markup_in_a_tool_a_label_an_argument_and_a_reason_is_shown_as_text() {
     for arguments in [asked, json!({ "deny": true, TOOL: 1 }), json!({})] {
         client.call(TOOL, arguments);
     }
+    eventually("the call's row says that it waits", || {
+        tab.page("activity").contains("waiting")
+    });
     let waiting = tab.page("approvals");
     let arguments = between(&waiting, "<pre id=\"arguments-", "</pre>");
     assert!(

@@ -89,7 +89,17 @@ fn tokens_of_a_key_that_is_long_gone_get_401_and_leave_the_fetch_to_the_next_key
     eventually("the next key is known", || {
         echo(&gate, &token).status == 200
     });
-    assert_eq!(issuer.asked("/keys"), 2);
+    assert_eq!(issuer.asked("/keys"), 3);
+}
+
+#[test]
+fn a_new_key_is_fetched_for_a_token_that_its_issuer_has_dated_back() {
+    let (server, issuer) = (upstream(), Issuer::start());
+    let gate = start(&config(&server, &issuer.auth(), &staff("open")));
+    let next = Key::new("ES256", "k2");
+    issuer.change(|state| state.keys.push(next.jwk()));
+    let claims = issuer.claims(&json!({ "iat": now_s() - 300 }));
+    assert_eq!(echo(&gate, &next.sign(&Value::Null, &claims)).status, 200);
 }
 
 #[test]

@@ -254,7 +254,7 @@ impl Trail {
 
 fn deleted(until_ms: u64) -> String {
     format!(
-        "files with records up to {} were deleted, by the gateway under `audit.sink.file.keep` or by another program",
+        "files with records up to {} were deleted, by the gateway under `audit.sink.file.keep` or by another program, which may have moved them elsewhere",
         proto::time::rfc3339(until_ms)
     )
 }

@@ -33,8 +33,8 @@ const OF_RECORDS: [&[u8]; 5] = [
     b"\0",
     TOO_LONG,
 ];
-/// What only the gateway's log messages have.
-const OF_LOGS: [&[u8]; 2] = [b"tollgate: ", b"daemon::"];
+/// What only log messages have: those of the gateway, of systemd and of `journalctl`.
+const OF_LOGS: [&[u8]; 4] = [b"tollgate: ", b"daemon::", b"systemd[", b"-- No entries --"];
 
 const GZIP: &[u8] = b"\x1f\x8b";
 /// How the files of other compressors begin.

@@ -56,7 +56,8 @@ struct State {
     is_fetching: bool,
     /// `None`: at once.
     due: Option<Instant>,
-    quiet_until: Option<Instant>,
+    /// For recent tokens, and for those from before the last fetch.
+    quiet_until: [Option<Instant>; 2],
     /// Why the last fetch failed.
     problem: Option<String>,
     failures: u32,
@@ -133,15 +134,16 @@ impl Provider {
         };
         let (mut signature, mut is_current) = (check(), self.has_file());
         let is_doubted = !is_current && !matches!(signature, Signature::Good(_));
-        if is_doubted && (self.was_withdrawn(jwt) || self.predates_keys(jwt, LEEWAY_MS)) {
+        if is_doubted && self.was_withdrawn(jwt) {
             // Such tokens must not use up the fetch that the next key needs. An issuer may bring a
-            // key back or date its tokens back, so the keys are renewed soon all the same.
+            // key back, so the keys are renewed soon all the same.
             let soon = clock::instant() + QUIET;
             self.state
                 .send_modify(|state| state.due = state.due.min(Some(soon)));
             is_current = true;
         } else if is_doubted {
-            is_current = self.fetch_now().await;
+            // An old token's key is probably gone, but some issuers date new tokens back.
+            is_current = self.fetch_now(self.predates_keys(jwt, LEEWAY_MS)).await;
             if is_current {
                 signature = check();
             }
@@ -196,7 +198,7 @@ impl Provider {
 
     pub(super) async fn metadata(self: &Arc<Self>) -> Result<Arc<Metadata>, String> {
         if self.published().is_none() {
-            self.fetch_now().await;
+            self.fetch_now(false).await;
         }
         let metadata = self.published().map(|published| published.metadata.clone());
         metadata.ok_or_else(|| self.why_not_fetched())
@@ -261,12 +263,13 @@ impl Provider {
     }
 
     /// Joins the fetch that runs, or begins one unless it is too soon. Returns whether one succeeded in time.
-    async fn fetch_now(self: &Arc<Self>) -> bool {
+    async fn fetch_now(self: &Arc<Self>, is_for_old_token: bool) -> bool {
         let (now, mut states) = (clock::instant(), self.state.subscribe());
         let is_fetching = self.begin_fetch(|state| {
-            let may = state.quiet_until.is_none_or(|until| until <= now);
+            let quiet_until = &mut state.quiet_until[usize::from(is_for_old_token)];
+            let may = quiet_until.is_none_or(|until| until <= now);
             if may {
-                state.quiet_until = Some(now + QUIET);
+                *quiet_until = Some(now + QUIET);
             }
             may
         });
@@ -342,7 +345,7 @@ impl Provider {
                 None => QUIET.min(Duration::from_secs(1 << state.failures.min(5))),
             };
             let now = clock::instant();
-            (state.due, state.quiet_until) = (Some(now + pause), Some(now + QUIET));
+            (state.due, state.quiet_until) = (Some(now + pause), [Some(now + QUIET); 2]);
             (state.is_fetching, state.problem) = (false, Some(problem));
             state.failures = state.failures.saturating_add(1);
         });

@@ -103,7 +103,12 @@ pub async fn learn(
                         "calls are denied for lack of an answer: {why}"
                     );
                 }
-                (shared.failing_deciders).note(&name, answered.as_ref().err(), context.now.unix_ms);
+                (shared.failing_deciders).note(
+                    &name,
+                    &context.view,
+                    answered.as_ref().err(),
+                    context.now.unix_ms,
+                );
                 caller.metrics.rule_applied("decider");
                 (name, question.clone(), answered.ok())
             };
