@@ -263,6 +263,8 @@ grants:
     #replaces: sha256:3e2250b7896905a4ebc5f9d945b7fc93ce219d370c632d8d738ffe0938dd78af
     # Only in a stored grant with `replaces`: it holds without its entry in the file. Commands write it. Default: false.
     #moved: true
+    # Only in a stored grant with `who`: a lower rank is tried first, 1 to 1,000,000. Default: after all with a rank.
+    #rank: 10
     # `sha256:` and the 64 hexadecimal digits of the token's SHA-256, as `tollgate grant new` prints it; during a
     # rotation a list of at most 8. A grant has this or `who`.
     token_sha256: sha256:3e2250b7896905a4ebc5f9d945b7fc93ce219d370c632d8d738ffe0938dd78af

@@ -321,7 +321,7 @@ impl Client {
                 }
                 self.lowered.insert(identity)
             }
-            Push::Renewed { .. } | Push::Control { .. } => true,
+            Push::Renewed { .. } | Push::Reset { .. } | Push::Control { .. } => true,
         };
         if is_news {
             self.actions.push_back(Action::Push(push));

@@ -5,8 +5,8 @@
 //! any order, matched by id. Pushes may be lost.
 
 pub use proto::limit::ledger::{
-    ALLOWANCE_RULES, ALLOWANCES_MAX, Conflict, Counters, Holding, Loss, REPORTS_MAX, ROWS_MAX, Row,
-    UsedUp,
+    ALLOWANCE_RULES, ALLOWANCES_MAX, Conflict, Counters, Holding, Loss, REPORTS_MAX, ROLLING_RULES,
+    ROWS_MAX, Row, UsedUp,
 };
 use proto::{
     approval::{self, Approval},
@@ -481,6 +481,12 @@ pub enum Push {
         identity: Identity,
         /// A push with the same limit and round as an earlier one repeats it.
         round: u64,
+    },
+    /// An operator has reset this counter. Only for nodes that know [`ROLLING_RULES`].
+    Reset {
+        key: CounterKey,
+        window: u64,
+        generation: u64,
     },
 }
 

@@ -118,6 +118,7 @@ impl Server {
             loaded.view.bounds.counters,
             Arc::new(clock::now),
         ));
+        limiter.keep_outages_in(&settings.cluster.data_dir)?;
         limiter.set_wait_max(loaded.view.bounds.quota_wait);
         limiter.count_in(metrics.ledger().clone());
         let stdio = Arc::new(stdio::Pool::new(metrics.clone(), spawner));

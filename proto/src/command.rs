@@ -33,7 +33,8 @@ pub use crate::id::NodeId;
 ///    [`Command::Mark`].
 /// 7. Allowances, and the leases of many counters in one command: [`Command::Allow`],
 ///    [`Command::Release`] and [`Command::LeaseBatch`].
-/// 8. Stored grants may have the keys `rank` and `applied`.
+/// 8. Stored grants may have the keys `rank` and `applied`. Limits may be rolling, a window that
+///    has begun may get allowances, and a return corrects what was reported as spent.
 pub const RULES_VERSION: u32 = 8;
 /// Most commands in one batch.
 pub const COMMANDS_MAX: usize = 1_024;

@@ -128,10 +128,16 @@ pub enum Fault {
     FailingSuccessorInvited,
     /// Replica: a voter tells nobody about its disk. Caught by: every voter names the failing disks.
     FailingDiskUntold,
+    /// Ledger: the units for a waiting call are dated when they are granted. Caught by: charged <= max in every span.
+    DatedByGrant,
+    /// Ledger: a node that has not closed its window is taken to have spent nothing more. Caught by the same.
+    UnreportedNotCarried,
+    /// Holder: a reported unit goes back into the bucket, and is spent under its old date. Caught by the same.
+    RefundKeepsItsDate,
 }
 
 impl Fault {
-    pub const ALL: [Fault; 51] = [
+    pub const ALL: [Fault; 54] = [
         Fault::MergeWithoutWindowCheck,
         Fault::RetryGrantsTwice,
         Fault::UncappedGrant,
@@ -183,6 +189,9 @@ impl Fault {
         Fault::FailingVoterStands,
         Fault::FailingSuccessorInvited,
         Fault::FailingDiskUntold,
+        Fault::DatedByGrant,
+        Fault::UnreportedNotCarried,
+        Fault::RefundKeepsItsDate,
     ];
 }
 

@@ -40,6 +40,7 @@ fn limit(identity: u128, max: u64) -> Arc<Limit> {
         counts_only: false,
         has_key: false,
         is_read: false,
+        wait_ms: 0,
     })
 }
 

@@ -729,6 +729,14 @@ pub(super) fn samples() -> Vec<(String, Vec<u8>)> {
             put_response(b, &ToRequester::Push(&push))
         });
     }
+    let reset = Push::Reset {
+        key: KEY,
+        window: 29_753_840,
+        generation: 2,
+    };
+    add("answer push reset of rules 8".to_owned(), &|b| {
+        put_response(b, &ToRequester::Push(&reset))
+    });
     for (name, request) in [
         ("location", Request::Location(locate().key)),
         ("locate", Request::Locate(locate())),

@@ -3,7 +3,7 @@
 //! leadership ends.
 
 use super::proposals::QueuedRequest;
-use crate::wire::{ALLOWANCE_RULES, Push, Request};
+use crate::wire::{ALLOWANCE_RULES, Push, ROLLING_RULES, Request};
 use proto::{
     command::{Command, NodeId, Reply},
     limit::{
@@ -167,6 +167,7 @@ impl LeaseRecalls {
             (Command::Reset { key }, Reply::Done) => {
                 // Before version 7 of the rules, nodes would spend uncounted what they hold.
                 recall_all(*key, ledger, pushes);
+                announce_reset(*key, ledger, pushes);
                 self.notify_renewed(*key, ledger, pushes);
             }
             (
@@ -325,6 +326,32 @@ pub(super) fn recall_all(key: CounterKey, ledger: &Ledger, pushes: &mut Vec<(Nod
     if let Some(identity) = ledger.identity_of(key) {
         pushes.extend(recalls_of(identity, key, ledger).into_iter().flatten());
     }
+}
+
+/// Conditions read what a node knows of a counter, so every node that has used it must hear of this.
+fn announce_reset(key: CounterKey, ledger: &Ledger, pushes: &mut Vec<(NodeId, Push)>) {
+    let query = ledger::Counters {
+        key: Some(key),
+        most: 1,
+        ..ledger::Counters::default()
+    };
+    let (rows, _) = ledger.rows(&query);
+    let Some((row, (_, generation))) = rows.first().zip(ledger.available(key)) else {
+        return;
+    };
+    let window = row.window;
+    let nodes = row.holders.iter().map(|holding| holding.node);
+    let nodes = nodes.filter(|node| ledger.rules_max_of(*node) >= Some(ROLLING_RULES));
+    pushes.extend(nodes.map(|node| {
+        (
+            node,
+            Push::Reset {
+                key,
+                window,
+                generation,
+            },
+        )
+    }));
 }
 
 pub(super) fn knows_allowances(node: NodeId, ledger: &Ledger) -> bool {

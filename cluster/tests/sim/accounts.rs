@@ -4,6 +4,7 @@
 //! Nothing here reads usage from the ledger, because that is what is being checked.
 
 pub mod allowances;
+pub mod spans;
 
 use super::{
     check::Broken,
@@ -122,6 +123,7 @@ pub struct QuotaAccounts {
     lag_ms: i64,
     rules: u32,
     allowances: allowances::Granted,
+    dated: Vec<spans::Dated>,
     /// The newest view of each session. Parts of older views are ignored.
     revisions: BTreeMap<NodeSession, u64>,
     /// Windows that began before this replicated time count as used up.
@@ -156,6 +158,7 @@ impl QuotaAccounts {
             lag_ms: 0,
             rules: 0,
             allowances: BTreeMap::new(),
+            dated: Vec::new(),
             revisions: BTreeMap::new(),
             used_up_ms: 0,
             opened: BTreeSet::new(),
@@ -291,6 +294,7 @@ impl QuotaAccounts {
             }
             (Command::Reset { key }, Reply::Done) => {
                 self.store_implied(*key, now_ms);
+                self.forgive_last(*key, now_ms);
                 let mut out = 0;
                 let mut holders = self.live.clone();
                 holders.retain(|_| self.rules >= cluster::wire::ALLOWANCE_RULES);
@@ -330,7 +334,8 @@ impl QuotaAccounts {
     fn is_used_up(&self, key: CounterKey, window: u64) -> bool {
         let of = self.keys.iter().find(|(k, _, _)| *k == key);
         of.is_some_and(|(_, identity, length)| {
-            let had_begun = length.bounds_ms(window).0 <= self.used_up_ms;
+            let carried_ms = length.span_ms().unwrap_or(0);
+            let had_begun = length.bounds_ms(window).0 <= self.used_up_ms + carried_ms;
             had_begun && !self.opened.contains(identity)
         })
     }
@@ -498,6 +503,7 @@ impl QuotaAccounts {
         if units > 0 {
             self.scenes.note(Scene::Credited);
         }
+        let is_rolling = self.is_rolling(key);
         let kept: BTreeSet<NodeSession> = self.live.union(&self.closed).copied().collect();
         let Some(book) = self.present(key, now_ms) else {
             return Ok(());
@@ -511,7 +517,7 @@ impl QuotaAccounts {
             }
         }
         book.credited += units;
-        if units != expected && !book.was_reset && !used_up {
+        if units != expected && !book.was_reset && !used_up && !is_rolling {
             let how = format!("{units}, but {expected} were lost");
             return Err(("a credit gives back what dead sessions held unspent", how));
         }
@@ -616,7 +622,7 @@ impl QuotaAccounts {
             let Some(book) = self.accounts.get(&(*key, window)) else {
                 continue;
             };
-            if self.is_used_up(*key, window) || book.was_reset {
+            if self.is_used_up(*key, window) || book.was_reset || self.is_rolling(*key) {
                 continue;
             }
             if ledger.identity_of(*key).is_none() {

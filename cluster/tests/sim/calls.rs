@@ -164,11 +164,11 @@ impl World {
                     }
                 }
             };
-            self.call_took(host, id, index, ticket);
+            self.call_took(host, id, index, ticket, false);
         }
     }
 
-    fn call_took(&mut self, host: usize, id: u64, index: usize, ticket: Ticket) {
+    fn call_took(&mut self, host: usize, id: u64, index: usize, ticket: Ticket, was_waiting: bool) {
         let Some(gateway) = self.gateway(host) else {
             return;
         };
@@ -187,6 +187,19 @@ impl World {
         let read_true_ns = call.read_true_ns;
         let paused = self.hosts[host].resumed_ns >= read_true_ns && self.hosts[host].resumed_ns > 0;
         self.took(&taken, paused);
+        let (now_ms, call) = (self.true_ms(), (host, self.hosts[host].run, id));
+        let early_ms = if was_waiting {
+            0
+        } else {
+            (self.true_ns - read_true_ns).div_ceil(MS)
+        };
+        if let Err((invariant, how)) =
+            self.check
+                .accounts
+                .took_in_span(call, taken, now_ms - early_ms, now_ms)
+        {
+            self.fail(invariant, how);
+        }
     }
 
     /// The holder responds to a waiting call.
@@ -205,7 +218,7 @@ impl World {
         };
         match answer {
             Ok(ticket) => {
-                self.call_took(host, id, index, ticket);
+                self.call_took(host, id, index, ticket, true);
                 // The window of the call's next limit may have ended during the wait.
                 let now = self.now(host);
                 if let Some(call) = (self.gateway(host)).and_then(|g| g.calls.running.get_mut(&id))
@@ -251,7 +264,7 @@ impl World {
             return self.fail("a healthy cluster is reachable", how);
         }
         for ticket in call.tickets {
-            self.give_back(host, ticket, None, now);
+            self.give_back(host, id, ticket, None, now);
         }
         let retry = call
             .retry_until_ns
@@ -295,7 +308,7 @@ impl World {
         };
         if refunds && call.retry_until_ns.is_none() {
             for ticket in call.tickets {
-                self.give_back(host, ticket, Some(u64::MAX), now);
+                self.give_back(host, id, ticket, Some(u64::MAX), now);
             }
         }
     }
@@ -304,6 +317,7 @@ impl World {
     fn give_back(
         &mut self,
         host: usize,
+        id: u64,
         (index, number, session, ticket): (usize, u64, NodeSession, Ticket),
         refund_max: Option<u64>,
         now: Now,
@@ -321,13 +335,13 @@ impl World {
         if c.bucket_number != number {
             return;
         }
-        let before = c.bucket.remaining();
+        let before = (c.bucket.remaining(), c.holder.spent(&c.bucket));
         let is_back = match refund_max {
             Some(most) => c.holder.refund(&c.bucket, ticket, most, now) == Settled::Refunded,
             None => {
                 c.holder.roll_back(&c.bucket, ticket, now);
                 // There is no return value, but the bucket shows it.
-                c.bucket.remaining() > before
+                c.bucket.remaining() > before.0 || c.holder.spent(&c.bucket) < before.1
             }
         };
         if is_back {
@@ -336,6 +350,8 @@ impl World {
             }
             let true_ns = self.true_ns;
             self.check.gave_back(&taken, true_ns);
+            let call = (host, self.hosts[host].run, id);
+            self.check.accounts.gave_back_in_span(call, index);
         } else if refund_max.is_some() {
             self.note(Scene::RefundedLate);
         }

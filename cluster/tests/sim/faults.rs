@@ -5,6 +5,7 @@ use super::{
     accounts::allowances::{
         AT_MOST_HALF, BEFORE_ITS_WINDOW, FORGOTTEN_COUNT, ONE_FOR_A_NODE, RECORDED,
     },
+    accounts::spans::IN_SPAN,
     calm::{FITTING_IS_ADMITTED, SLOW_LEADER_IS_KEPT},
     check::{ALL_OR_NOTHING, STRAY_IS_NAMED},
     failing::{DOES_NOT_LEAD, MAJORITY_SERVES, NAMED, NO_CIRCLES},
@@ -24,7 +25,7 @@ const NOTHING_TWICE: &str = "spent + returned + bucket <= granted";
 const ONLY_RETURNS: &str = "only what was returned is credited";
 
 /// The fault, the disturbances that it needs to do harm, and the invariant that must detect it.
-const TABLE: [(Fault, &[Disturbance], &str); 51] = [
+const TABLE: [(Fault, &[Disturbance], &str); 54] = [
     (
         Fault::ReturnWithoutTaking,
         &[],
@@ -164,6 +165,13 @@ const TABLE: [(Fault, &[Disturbance], &str); 51] = [
     (Fault::FailingVoterStands, &[], DOES_NOT_LEAD),
     (Fault::FailingSuccessorInvited, &[], NO_CIRCLES),
     (Fault::FailingDiskUntold, &[], NAMED),
+    (Fault::DatedByGrant, &[], IN_SPAN),
+    (
+        Fault::UnreportedNotCarried,
+        &[Disturbance::Partition],
+        IN_SPAN,
+    ),
+    (Fault::RefundKeepsItsDate, &[], IN_SPAN),
 ];
 
 /// Some invariants are checked in one kind of run only, so the other seeds need not be run.
@@ -173,6 +181,7 @@ fn can_show(plan: &Plan, fault: Fault, invariant: &str) -> bool {
         ELECTION_DENIES_NOBODY | TRUE_DENIAL | NO_VAIN_WAIT => {
             plan.incident == Some(Incident::LeaderKilled)
         }
+        IN_SPAN => plan.limits[0].is_rolling,
         BOUNDED_LOSS => plan.incident == Some(Incident::Crashes),
         LOWERED => plan.incident == Some(Incident::Lowered),
         FITTING_IS_ADMITTED | SLOW_LEADER_IS_KEPT => plan.is_calm,

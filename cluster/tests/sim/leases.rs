@@ -10,7 +10,7 @@ use super::{
 };
 use cluster::{
     handle::{lease_reply, lease_requests},
-    wire::{ALLOWANCE_RULES, Push, Request, Response},
+    wire::{ALLOWANCE_RULES, Push, ROLLING_RULES, Request, Response},
 };
 use proto::{
     limit::{
@@ -136,6 +136,9 @@ impl Gateway {
         if self.rules < ALLOWANCE_RULES {
             self.allowances_due_ns = None;
             return false;
+        }
+        if self.rules >= ROLLING_RULES {
+            self.allowances.ask_for_present_windows();
         }
         if let Some(request) = self.next_allowance_request(now) {
             let allow = Request::Allow {
@@ -281,7 +284,10 @@ impl World {
             return;
         };
         let is_new = matches!(push, Push::RecallOf { .. } | Push::Lowered { .. });
-        if is_new && gateway.rules_max < ALLOWANCE_RULES {
+        let is_newest = matches!(push, Push::Reset { .. });
+        if is_new && gateway.rules_max < ALLOWANCE_RULES
+            || is_newest && gateway.rules_max < ROLLING_RULES
+        {
             return self.fail("a node gets only what it can read", format!("{push:?}"));
         }
         let scene = match push {
@@ -323,6 +329,16 @@ impl World {
             Push::Lowered { identity, .. } => {
                 gateway.give_up(|other| other == identity, now);
                 Scene::Overruled
+            }
+            Push::Reset {
+                key,
+                window,
+                generation,
+            } => {
+                for c in gateway.counters_of(key) {
+                    c.holder.reset(window, generation);
+                }
+                Scene::Renewed
             }
             Push::Control { .. } => return,
         };

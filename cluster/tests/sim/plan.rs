@@ -81,6 +81,7 @@ pub struct LimitPlan {
     pub amount: u64,
     /// A condition reads it.
     pub is_read: bool,
+    pub is_rolling: bool,
 }
 
 impl LimitPlan {
@@ -89,7 +90,11 @@ impl LimitPlan {
     }
 
     pub fn window(&self) -> Window {
-        Window::Duration(self.window_ms)
+        if self.is_rolling {
+            Window::Rolling(self.window_ms)
+        } else {
+            Window::Duration(self.window_ms)
+        }
     }
 }
 
@@ -167,6 +172,7 @@ impl Plan {
                 max,
                 amount: (max * 4 / calls.max(1)).max(1),
                 is_read: rng.below(6) == 0,
+                is_rolling: false,
             });
             for key in 0..keyed {
                 keys.push(KeyPlan {
@@ -232,7 +238,7 @@ impl Plan {
             incident: None,
             failing: None,
             has_long_syncs: seed.is_multiple_of(20),
-            rules: RULES_VERSION - u32::from(upgrades && rng.below(3) > 0),
+            rules: RULES_VERSION - if upgrades { rng.below(3) as u32 } else { 0 },
             lull_ns: 0..0,
             sleep_ns: 0,
         };
@@ -241,8 +247,16 @@ impl Plan {
             9 => plan.calm(&mut rng),
             7 => plan.paced(&mut rng),
             3 | 6 => plan.idle(&mut rng),
+            2 | 8 => plan.rolling(),
             _ => plan,
         }
+    }
+
+    /// The same cluster, whose first limit is rolling.
+    fn rolling(mut self) -> Self {
+        self.limits[0].is_rolling = true;
+        self.rules = RULES_VERSION;
+        self
     }
 
     /// The same cluster with two phases without calls. A few sleep until the leader must write the time.

@@ -90,6 +90,8 @@ scenes! {
     Allowed = "allowances granted",
     AllowanceRefused = "allowances refused to a node that had lost one",
     AllowanceCut = "allowances cut to stay within half of a limit",
+    AllowedAtOnce = "allowances granted for a window that had begun",
+    SpanUsedUp = "rolling limits used up by the calls of two windows",
     AllowanceRepeated = "allowances granted again after a lost response",
     Released = "allowances released",
     Forgotten = "allowances forgotten with a clock that was set back",

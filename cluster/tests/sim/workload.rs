@@ -273,7 +273,8 @@ impl World {
 
     fn probe_next(&mut self, index: usize, after: u64) {
         let length_ms = self.plan.limits[self.plan.keys[index].limit].window_ms;
-        if after == demanded(length_ms) {
+        let is_rolling = self.plan.limits[self.plan.keys[index].limit].is_rolling;
+        if after == demanded(length_ms) || is_rolling {
             return;
         }
         let left_ms = length_ms - self.ledger_ms() % length_ms;

@@ -187,7 +187,7 @@ async fn reset_counters(state: &AdminState, view: &View, id: &str) -> Result<(),
         .chain(scopes.keys().copied());
     // The counter of a server with the grant's name would have the same hash.
     let of_grants = limits.filter(|limit| match scopes.get(limit) {
-        Some(scope) => matches!(scope, Scope::Grant | Scope::Session),
+        Some(scope) => matches!(scope, Scope::Grant | Scope::Caller | Scope::Session),
         None => !view.servers.contains_key(id),
     });
     let secret = state.cluster.secret();
@@ -201,7 +201,9 @@ async fn reset_counters(state: &AdminState, view: &View, id: &str) -> Result<(),
     let served = state.limiter.find(&named, clock::now()).states.into_iter();
     keys.extend(
         served
-            .filter(|counter| counter.scope == Scope::Grant && *counter.scope_value == *id)
+            .filter(|counter| {
+                matches!(counter.scope, Scope::Grant | Scope::Caller) && *counter.scope_value == *id
+            })
             .map(|counter| counter.key),
     );
     for key in keys {

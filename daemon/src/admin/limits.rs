@@ -335,7 +335,7 @@ fn joined_all(
     let mut scopes = BTreeMap::new();
     let mut of_reused_ids = BTreeMap::new();
     for limit in from.view.into_iter().flat_map(GrantLimit::all) {
-        if limit.limit.scope == Scope::Grant && limit.is_of_reused_id() {
+        if matches!(limit.limit.scope, Scope::Grant | Scope::Caller) && limit.is_of_reused_id() {
             of_reused_ids.insert((limit.limit.identity, limit.grant), limit.owner);
         }
         if identities.contains(&limit.limit.identity)
@@ -522,6 +522,7 @@ mod tests {
                 counts_only: false,
                 has_key: false,
                 is_read: false,
+                wait_ms: 0,
             });
             let charge = Charge {
                 limit: &limit,

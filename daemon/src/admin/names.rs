@@ -72,7 +72,7 @@ impl<'a> GrantLimit<'a> {
                 grant: &grant.id,
                 is_for_people: grant.who.is_some(),
                 scope_value: match limit.scope {
-                    Scope::Session | Scope::Grant => &grant.id,
+                    Scope::Session | Scope::Grant | Scope::Caller => &grant.id,
                     Scope::Server => &binding.server.name,
                     Scope::All => "*",
                 },
@@ -93,7 +93,7 @@ impl<'a> GrantLimit<'a> {
     /// The counter's key. It is not known for the values of an argument.
     pub(super) fn counter(&self, secret: &HashKey) -> Option<CounterKey> {
         let value = match self.limit.scope {
-            Scope::Session | Scope::Grant => self.owner,
+            Scope::Session | Scope::Grant | Scope::Caller => self.owner,
             Scope::Server | Scope::All => self.scope_value,
         };
         let hashed = || counter_key(secret, self.limit.identity, value, None);
@@ -102,7 +102,8 @@ impl<'a> GrantLimit<'a> {
 
     /// Whether there are counters whose names only those nodes know that served their calls.
     pub(super) fn has_unknown(&self) -> bool {
-        let is_personal = self.is_for_people && self.limit.scope == Scope::Grant;
+        let is_personal =
+            self.is_for_people && matches!(self.limit.scope, Scope::Grant | Scope::Caller);
         self.limit.has_key || self.limit.scope == Scope::Session || is_personal
     }
 }

@@ -282,7 +282,7 @@ fn find(gateway: &Gateway, counter: String) -> anyhow::Result<Counter> {
 /// The gateway searches by parts of names, but whoever names the grant `g1` does not mean `g11`.
 fn leave_out_longer_ids(gateway: &Gateway, found: &mut Limits, text: &str) -> anyhow::Result<()> {
     let is_of_another = |counter: &Counter| {
-        matches!(&*counter.scope, "grant" | "session")
+        matches!(&*counter.scope, "grant" | "caller" | "session")
             && counter.scope_value.contains(text)
             && counter.scope_value.split('/').next() != Some(text)
             && !counter.limit.contains(text)

@@ -36,7 +36,7 @@ fn name(counter: &Counter) -> (String, &str) {
 
 /// Whether a grant's id may name the counter. A client without a session counts under its grant.
 pub(super) fn is_of_grant(counter: &Counter) -> bool {
-    matches!(counter.scope.as_str(), "grant" | "session")
+    matches!(counter.scope.as_str(), "grant" | "caller" | "session")
 }
 
 /// A person's counter is named `person`, a slash, and their key.
@@ -54,8 +54,8 @@ pub(super) fn item(visit: &Visit, counter: &Counter, more: Markup) -> Markup {
                 span.clip title=(ui::text(&counter.limit)) { (ui::text(&name)) }
                 span.clip.muted.small {
                     @match counter.scope.as_str() {
-                        "grant" if counter.scope_value.contains('/') => { (who) }
-                        "grant" if !who.is_empty() => a.plain href=(super::grants::url(visit, grant_of(counter))) { (who) },
+                        "grant" | "caller" if counter.scope_value.contains('/') => { (who) }
+                        "grant" | "caller" if !who.is_empty() => a.plain href=(super::grants::url(visit, grant_of(counter))) { (who) },
                         "all" | "server" => "all grants",
                         "session" if !who.is_empty() => { (who) " (per session)" }
                         scope => { (scope) " " (who) },
@@ -63,7 +63,7 @@ pub(super) fn item(visit: &Visit, counter: &Counter, more: Markup) -> Markup {
                     @if let Some(key) = &counter.key { " · " (ui::text(key)) }
                     @if !server.is_empty() { " on " (ui::text(server)) }
                     " · " (counter.window)
-                    @if let Some(ms) = counter.ends_ms { ", " (words::span(ms)) " left" }
+                    @if let Some(ms) = counter.ends_ms { ", " (words::span(ms)) @if counter.window.starts_with("rolling") { " until a call leaves it" } @else { " left" } }
                 }
             }
             div.usage {

@@ -53,8 +53,11 @@ pub struct Row {
 pub struct Limit {
     pub index: Option<usize>,
     pub max: String,
+    /// As it is written, after the word `rolling` if the limit is.
     pub window: String,
     pub scope: String,
+    /// Empty: calls do not wait.
+    pub wait: String,
     /// The argument whose amount it counts, such as `args.amount`; empty: it counts calls.
     pub amount: String,
 }
@@ -167,17 +170,29 @@ impl Limit {
             max: max.to_string(),
             window: window.to_owned(),
             scope: "grant".to_owned(),
+            wait: String::new(),
             amount: String::new(),
         }
     }
 
+    /// The value of the key `window`, and that of `rolling`.
+    pub(super) fn written_window(&self) -> (&str, bool) {
+        let length = self.window.strip_prefix("rolling ");
+        (length.unwrap_or(&self.window), length.is_some())
+    }
+
     /// None for a limit on calls in flight.
     fn read(index: usize, limit: &Node) -> Option<Self> {
+        let is_rolling = limit
+            .field("rolling")
+            .is_some_and(|own| proto::doc::from_node(own).unwrap_or(false));
+        let rolling = if is_rolling { "rolling " } else { "" };
         Some(Self {
             index: Some(index),
             amount: scalar(limit.field("increment_from")).unwrap_or_default(),
             max: scalar(limit.field("max"))?,
-            window: scalar(limit.field("window"))?,
+            window: format!("{rolling}{}", scalar(limit.field("window"))?),
+            wait: scalar(limit.field("wait")).unwrap_or_default(),
             scope: scalar(limit.field("scope")).map_or("grant".into(), |s| s.to_lowercase()),
         })
     }

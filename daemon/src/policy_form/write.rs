@@ -418,8 +418,19 @@ impl<'a> Writer<'a> {
         if old.max != new.max {
             text.set(&path("max"), row::number(&new.max).map_err(of_row)?)?;
         }
-        if old.window != new.window {
-            text.set(&path("window"), value::text(&new.window))?;
+        let [(was, was_rolling), (window, is_rolling)] = [old, new].map(Limit::written_window);
+        if was != window {
+            text.set(&path("window"), value::text(window))?;
+        }
+        if is_rolling && !was_rolling {
+            text.set(&path("rolling"), value::node(proto::doc::Value::Bool(true)))?;
+        } else if was_rolling && !is_rolling {
+            text.remove(&path("rolling"))?;
+        }
+        match new.wait.as_str() {
+            wait if wait == old.wait => {}
+            "" => text.remove(&path("wait"))?,
+            wait => text.set(&path("wait"), value::text(wait))?,
         }
         match new.amount.as_str() {
             amount if amount == old.amount => {}
@@ -548,11 +559,16 @@ fn free_counter_name(limits: &[Node], word: &str) -> String {
 }
 
 fn limit_node(limit: &Limit, counter: &str) -> Result<Node, String> {
+    let (window, is_rolling) = limit.written_window();
     let mut entries = vec![
         ("counter", value::text(counter)),
-        ("window", value::text(&limit.window)),
+        ("window", value::text(window)),
         ("max", row::number(&limit.max)?),
     ];
+    entries.extend(is_rolling.then(|| ("rolling", value::node(proto::doc::Value::Bool(true)))));
+    if !limit.wait.is_empty() {
+        entries.push(("wait", value::text(&limit.wait)));
+    }
     if !limit.amount.is_empty() {
         entries.push(("increment_from", value::text(&limit.amount)));
     }

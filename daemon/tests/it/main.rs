@@ -93,6 +93,7 @@ mod terminal;
 mod timeouts;
 mod tls;
 mod troubled_nodes;
+mod waits;
 mod webhooks;
 mod withdrawn;
 mod wrap;

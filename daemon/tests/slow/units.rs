@@ -88,6 +88,7 @@ fn a_million_calls_of_one_unit_on_three_nodes_are_admitted_exactly() {
         counts_only: false,
         has_key: false,
         is_read: false,
+        wait_ms: 0,
     });
     let window = Window::Duration(366 * 86_400_000);
     let runtime = || {

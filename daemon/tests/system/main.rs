@@ -18,6 +18,7 @@ mod manual;
 mod neighbours;
 mod proof;
 mod remote;
+mod rolling;
 mod rules;
 mod scripts;
 mod shutdown;

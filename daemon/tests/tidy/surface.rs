@@ -247,6 +247,7 @@ fn audit_lines() -> Vec<u8> {
         reason: Some("r".into()),
         message: Some("m".into()),
         consent: Some("approved"),
+        waited_us: Some(1),
         client: Some("c".into()),
         project: Some("p".into()),
         is_resource_shortened: true,

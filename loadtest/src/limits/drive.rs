@@ -1,6 +1,6 @@
 //! One window: calls with every key over every connection until the maximum is passed, then a probe now and then.
 
-use super::Args;
+use super::{Args, rolling::CallTimes};
 use crate::{
     check::CheckedReply,
     drive::exchange::{McpClient, RequestSpec},
@@ -45,6 +45,8 @@ pub(super) struct Window {
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct Counts {
     pub(super) window: LimitWindow,
+    /// The calls that a rolling limit has admitted.
+    pub(super) admitted: Vec<CallTimes>,
     /// The first outcome that is unknown.
     pub(super) odd: Option<String>,
     /// Why the window is inconclusive.
@@ -146,6 +148,7 @@ impl<'a> LimitDriver<'a> {
             max: self.args.max,
             goal: (self.args.max as f64 * self.args.overdrive).ceil() as u64 + 8,
             marks: self.args.record.is_some(),
+            is_rolling: self.args.rolling,
         });
         let mut running = JoinSet::new();
         for worker in self.workers.drain(..) {
@@ -173,7 +176,7 @@ impl<'a> LimitDriver<'a> {
         for count in &mut counts {
             if self.plan.interrupted.load(Relaxed) {
                 count.flaw = Some("interrupted".into());
-            } else if late {
+            } else if late && !self.args.rolling {
                 count.flaw = Some("replies came after the window's end".into());
             }
         }
@@ -198,6 +201,7 @@ struct WindowState {
     goal: u64,
     /// Whether calls carry a `call_id`.
     marks: bool,
+    is_rolling: bool,
 }
 
 /// What marks the calls of a key in a window.
@@ -229,7 +233,7 @@ async fn drive(
             return worker;
         }
         let (sent, admitted) = state.of(worker.key);
-        let enough = sent >= state.goal && admitted >= state.max;
+        let enough = sent >= state.goal && admitted >= state.max && !state.is_rolling;
         if enough && !worker.first {
             // Another worker probes; this one waits in case that changes.
             pause = PROBE;
@@ -255,6 +259,7 @@ async fn drive(
             grant,
             extra: &extra,
         };
+        let sent_ms = unix_ms();
         let exchange = worker.client.exchange(&spec).await;
         state.last_ms.set(unix_ms());
         let counted = match state.counts.borrow_mut().get_mut(worker.key) {
@@ -266,8 +271,16 @@ async fn drive(
             return worker;
         }
         let was_admitted = matches!(exchange.reply.class, Class::Ok | Class::ToolError);
+        if state.is_rolling
+            && was_admitted
+            && let Some(counts) = state.counts.borrow_mut().get_mut(worker.key)
+        {
+            counts.admitted.push((sent_ms, unix_ms() + 1));
+        }
         let (sent, admitted) = state.of(worker.key);
         pause = match (sent >= state.goal, admitted >= state.max) {
+            _ if state.is_rolling && was_admitted => Duration::ZERO,
+            _ if state.is_rolling => AGAIN,
             (true, true) => PROBE,
             (true, false) if !was_admitted => AGAIN,
             _ => Duration::ZERO,

@@ -8,6 +8,7 @@
 //! ```
 
 mod drive;
+mod rolling;
 mod verdict;
 mod views;
 
@@ -66,6 +67,9 @@ pub struct Args {
     /// second, minute, hour, day or a duration; windows are aligned to the epoch
     #[arg(long, value_parser = text::window, help_heading = "The limit")]
     pub window: Duration,
+    /// The limit is rolling: send without a pause from just before a border, and judge every span
+    #[arg(long, conflicts_with_all = ["record", "audit"], help_heading = "The limit")]
+    pub rolling: bool,
     /// How many whole windows to test
     #[arg(long, default_value_t = 2, value_parser = clap::value_parser!(u32).range(1..), help_heading = "The limit")]
     pub windows: u32,
@@ -121,9 +125,9 @@ pub fn run(args: &Args) -> Result<ExitCode, String> {
     plan.workers = keys.len() * usize::from(args.connections);
     machine::raise_descriptors((plan.workers * plan.endpoints.len()) as u64 + 64)?;
     let clocks = preflight::clocks(&plan)?;
-    let guard_ms = guard(&clocks);
+    let guard_ms = if args.rolling { 0 } else { guard(&clocks) };
     let window_ms = args.window.as_millis() as u64;
-    if window_ms < 2 * guard_ms + OPEN_MS_MIN {
+    if !args.rolling && window_ms < 2 * guard_ms + OPEN_MS_MIN {
         return Err(format!(
             "windows of {window_ms} ms are too short: {guard_ms} ms before and after each border nothing is sent (500 ms \
              and the clocks' difference). Use windows of {} ms or more{}",
@@ -215,13 +219,19 @@ fn drive_all(
     local.block_on(&runtime, async {
         let mut driver = drive::LimitDriver::new(args, plan.clone(), keys);
         let mut driven = Vec::new();
-        let first = unix_ms() / window_ms + 1;
-        for number in 0..u64::from(args.windows) {
-            let starts_ms = (first + number) * window_ms;
+        // A fixed window shows that it is none by a burst on both sides of its border.
+        let (count, spans, lead_ms) = if args.rolling {
+            (1, args.windows, (window_ms / 4).min(2_000))
+        } else {
+            (args.windows, 1, 0)
+        };
+        let first = (unix_ms() + lead_ms) / window_ms + 1;
+        for number in 0..u64::from(count) {
+            let starts_ms = (first + number) * window_ms - lead_ms;
             let window = Window {
                 number,
                 starts_ms,
-                ends_ms: starts_ms + window_ms,
+                ends_ms: starts_ms + window_ms * u64::from(spans),
                 guard_ms,
             };
             wait(plan, &window, args, progress).await;
@@ -229,9 +239,8 @@ fn drive_all(
                 break;
             }
             let sender = progress.clone();
-            let of = args.windows;
             let report = move |counts: &[Counts]| {
-                sender.send_replace(progress_of(&window, of, counts));
+                sender.send_replace(progress_of(&window, count, counts));
             };
             let counts = driver.window(&window, PROGRESS_EVERY, report).await?;
             driven.push((window, counts));
@@ -305,6 +314,10 @@ fn evaluate(
             }),
             ..counts.window.clone()
         };
+        if args.rolling {
+            result.admitted =
+                rolling::fullest_span(&counts.admitted, args.window.as_millis() as u64);
+        }
         (result.verdict, result.why) = verdict::evaluate(&result, args.max, &counts);
         result
     };
@@ -316,7 +329,17 @@ fn evaluate(
             windows: windows.iter().map(|w| window(at, key, w)).collect(),
         })
         .collect();
-    let (verdict, sentence) = verdict::overall(&keys, args.max, guard_ms);
+    let (verdict, sentence) = if args.rolling {
+        let counts = windows.iter().flat_map(|(_, counts)| counts);
+        rolling::overall(
+            &keys,
+            args.max,
+            counts.map(|own| own.window.admitted).sum(),
+            args.windows,
+        )
+    } else {
+        verdict::overall(&keys, args.max, guard_ms)
+    };
     Limits {
         tool: args.tool.clone(),
         max: args.max,

@@ -168,7 +168,9 @@ impl AuditLine {
 
     /// Its latency, unless most of that is the time in which a person has thought.
     pub fn server_latency_us(&self) -> Option<u64> {
-        self.latency_us.filter(|_| !self.has_waited())
+        let waited_us = self.rest.get("waited_us").and_then(|own| own.as_u64());
+        let latency_us = self.latency_us.filter(|_| !self.has_waited())?;
+        Some(latency_us.saturating_sub(waited_us.unwrap_or(0)))
     }
 }
 

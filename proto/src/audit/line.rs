@@ -118,6 +118,9 @@ impl RuleNotes {
         field!(out, "reason", if self.reason.as_deref().map(text));
         field!(out, "message", if self.message.as_deref().map(text));
         field!(out, "consent", if self.consent.map(text));
+        if let Some(waited_us) = self.waited_us {
+            field!(out, "waited_us", waited_us);
+        }
         field!(out, "client", if self.client.as_deref().map(text));
         field!(out, "project", if self.project.as_deref().map(text));
         for (key, counts) in [

@@ -116,6 +116,8 @@ pub struct RuleNotes {
     pub message: Option<String>,
     /// How its wait for a person has ended: `approved`, `refused`, `open`, `expired` or `used`.
     pub consent: Option<&'static str>,
+    /// How long it has waited for room in a limit.
+    pub waited_us: Option<u64>,
     /// The client that a grant names or that has started a protected server, and the latter's project.
     pub client: Option<String>,
     pub project: Option<String>,

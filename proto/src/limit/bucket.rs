@@ -48,6 +48,8 @@ pub struct Ticket {
     epoch: u64,
     window: u64,
     amount: u64,
+    /// The bucket's `reports`, read before the units were taken.
+    reports: u64,
 }
 
 impl Ticket {
@@ -88,6 +90,8 @@ pub struct Bucket {
     wide: Mutex<u64>,
     /// Set while `wide` may hold something: read without the lock, written under it.
     is_wide: AtomicBool,
+    /// How often the holder has counted what is spent, to tell the ledger.
+    reports: AtomicU64,
 }
 
 impl Default for Bucket {
@@ -101,6 +105,7 @@ impl Default for Bucket {
             hint: AtomicBool::new(false),
             wide: Mutex::new(0),
             is_wide: AtomicBool::new(false),
+            reports: AtomicU64::new(0),
         }
     }
 }
@@ -108,19 +113,21 @@ impl Default for Bucket {
 impl Bucket {
     /// Takes this amount, or nothing if too little is left or the lease is over. An amount of 0 always succeeds.
     pub fn try_take(&self, amount: u64, now: Now) -> Option<Ticket> {
+        let reports = self.reports.load(Ordering::Acquire);
         let mut word = self.state.load(Ordering::Acquire);
         if amount == 0 {
             return Some(Ticket {
                 epoch: BucketState::unpack(word).epoch,
                 window: self.window.load(Ordering::Acquire),
                 amount,
+                reports,
             });
         }
         loop {
             let state = BucketState::unpack(word);
             if state.remaining < amount {
                 return if self.is_wide.load(Ordering::Acquire) {
-                    self.try_take_wide(amount, now)
+                    (self.try_take_wide(amount, now)).map(|ticket| Ticket { reports, ..ticket })
                 } else {
                     None
                 };
@@ -136,6 +143,7 @@ impl Bucket {
                         epoch: state.epoch,
                         window,
                         amount,
+                        reports,
                     });
                 }
                 Err(found) => word = found,
@@ -268,6 +276,19 @@ impl Bucket {
         self.ticket(state.epoch, amount)
     }
 
+    /// Call this after reading [`Bucket::remaining`] for a report of what is spent.
+    pub(super) fn note_report(&self) {
+        let reports = self.reports.load(Ordering::Acquire);
+        self.reports
+            .store(reports.wrapping_add(1), Ordering::Release);
+    }
+
+    /// Whether a ticket is of the present window, and may be part of a report.
+    pub(super) fn may_have_reported(&self, ticket: &Ticket) -> bool {
+        let state = BucketState::unpack(self.state.load(Ordering::Acquire));
+        state.epoch == ticket.epoch && self.reports.load(Ordering::Acquire) != ticket.reports
+    }
+
     /// Units in the bucket, whether or not the lease is over.
     pub fn remaining(&self) -> u64 {
         let narrow = || BucketState::unpack(self.state.load(Ordering::Acquire)).remaining;
@@ -293,6 +314,7 @@ impl Bucket {
             epoch,
             window: self.window.load(Ordering::Acquire),
             amount,
+            reports: self.reports.load(Ordering::Acquire),
         }
     }
 

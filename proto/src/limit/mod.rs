@@ -37,6 +37,8 @@ pub enum Scope {
     Server,
     /// Every call through the gateway.
     All,
+    /// One grant or person, over all servers that have the policy.
+    Caller,
 }
 
 impl Scope {
@@ -47,6 +49,7 @@ impl Scope {
             Scope::Grant => "grant",
             Scope::Server => "server",
             Scope::All => "all",
+            Scope::Caller => "caller",
         }
     }
 }
@@ -124,9 +127,15 @@ pub struct Limit {
     /// The count decides more than whether this limit denies: a condition reads it, or shadow mode
     /// does. Nodes then keep little of it, because others take what they hold for spent.
     pub is_read: bool,
+    /// How long a call may wait for room, milliseconds; 0: it is denied at once.
+    pub wait_ms: u64,
 }
 
 impl Limit {
+    pub fn is_rolling(&self) -> bool {
+        matches!(self.kind, Kind::Rate(Window::Rolling(_)))
+    }
+
     /// Whether a node may have an allowance of this limit. The ledger must see each new value of a
     /// `key` to count it.
     pub fn takes_allowances(&self) -> bool {

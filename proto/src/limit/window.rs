@@ -11,6 +11,9 @@ pub enum Window {
     Week,
     /// A calendar month, UTC.
     Month,
+    /// Any span of this many milliseconds. It is counted in windows like those of a duration, and
+    /// each carries a part of the one before. Since version 8 of the rules.
+    Rolling(u64),
 }
 
 const SECOND_MS: u64 = 1_000;
@@ -25,6 +28,9 @@ const MONDAY_MS: u64 = 4 * DAY_MS;
 pub const WINDOW_MS_MIN: u64 = SECOND_MS;
 /// Longest window given as a duration, milliseconds.
 pub const WINDOW_MS_MAX: u64 = 366 * DAY_MS;
+
+/// Most dates in one window of a rolling limit.
+pub const DATES_MAX: u64 = 60;
 
 /// Suffixes of durations, the longest first: a name uses the first one that divides.
 const UNITS: [(&str, u64); 5] = [
@@ -80,10 +86,39 @@ impl Window {
         }
     }
 
+    /// The rolling window of the same length; `None` for a month, whose length varies.
+    pub fn rolling(self) -> Option<Self> {
+        match self {
+            Window::Duration(ms) | Window::Rolling(ms) => Some(Window::Rolling(ms)),
+            Window::Week => Some(Window::Rolling(WEEK_MS)),
+            Window::Month => None,
+        }
+    }
+
+    /// The length of a rolling window's span.
+    pub fn span_ms(self) -> Option<u64> {
+        match self {
+            Window::Rolling(ms) => Some(ms),
+            Window::Duration(_) | Window::Week | Window::Month => None,
+        }
+    }
+
+    /// When units that were spent by this moment no longer count. A rolling window rounds that up
+    /// to a sixtieth of its length, which bounds the dates that a counter has.
+    pub fn counts_until_ms(self, unix_ms: u64) -> u64 {
+        let (start_ms, end_ms) = self.bounds_ms(self.id(unix_ms));
+        let Some(span_ms) = self.span_ms() else {
+            return end_ms;
+        };
+        let step_ms = span_ms.div_ceil(DATES_MAX).max(1);
+        let date_ms = ((unix_ms - start_ms) / step_ms + 1) * step_ms;
+        end_ms.saturating_add(date_ms.min(span_ms))
+    }
+
     /// The id of the window that holds this moment; ids only grow.
     pub fn id(self, unix_ms: u64) -> u64 {
         match self {
-            Window::Duration(ms) => unix_ms / ms.max(1),
+            Window::Duration(ms) | Window::Rolling(ms) => unix_ms / ms.max(1),
             Window::Week => unix_ms.saturating_sub(MONDAY_MS) / WEEK_MS,
             Window::Month => {
                 // Years after 9999 count as its last month: later than any clock that is believed.
@@ -101,7 +136,9 @@ impl Window {
     pub fn bounds_ms(self, id: u64) -> (u64, u64) {
         let next = id.saturating_add(1);
         match self {
-            Window::Duration(ms) => (id.saturating_mul(ms), next.saturating_mul(ms)),
+            Window::Duration(ms) | Window::Rolling(ms) => {
+                (id.saturating_mul(ms), next.saturating_mul(ms))
+            }
             Window::Week => {
                 let start = |id: u64| id.saturating_mul(WEEK_MS).saturating_add(MONDAY_MS);
                 (if id == 0 { 0 } else { start(id) }, start(next))
@@ -110,15 +147,20 @@ impl Window {
         }
     }
 
-    /// Whether the window lasts a minute or less. Only such windows have allowances.
+    /// Whether the window is fixed and lasts a minute or less. Only such windows have allowances.
     pub fn is_short(self) -> bool {
         matches!(self, Window::Duration(ms) if ms <= MINUTE_MS)
     }
 
     /// The most that one node may hold of a counter before a call needs it, and so the most that a
     /// crash can cost: a quarter of `max` in a short window, and a hundredth in a longer one.
+    /// A short rolling window leases an eighth, since the last window has a part of it too.
     pub fn ahead_max(self, max: u64) -> u64 {
-        if self.is_short() { max / 4 } else { max / 100 }
+        match self {
+            Window::Duration(..=MINUTE_MS) => max / 4,
+            Window::Rolling(..=MINUTE_MS) => max / 8,
+            _ => max / 100,
+        }
     }
 
     /// Canonical name, part of a limit's identity: `minute`, `90s`, `week` … Equal windows have equal names.
@@ -126,6 +168,7 @@ impl Window {
         let ms = match self {
             Window::Week => return "week".to_owned(),
             Window::Month => return "month".to_owned(),
+            Window::Rolling(ms) => return format!("rolling {}", Window::Duration(ms).name()),
             Window::Duration(ms) => ms,
         };
         if let Some((word, _)) = WORDS.iter().find(|(_, length)| *length == ms) {
@@ -268,6 +311,14 @@ mod tests {
     }
 
     proptest! {
+        #[test]
+        fn a_unit_counts_for_its_span_and_at_most_a_sixtieth_longer(
+            moment in 0..4_102_444_800_000u64, ms in WINDOW_MS_MIN..=WINDOW_MS_MAX
+        ) {
+            let counted_ms = Window::Rolling(ms).counts_until_ms(moment) - moment;
+            prop_assert!(ms < counted_ms && counted_ms <= ms + ms.div_ceil(60));
+        }
+
         #[test]
         fn every_moment_lies_in_its_window_and_ids_only_grow(
             moment in 0..4_102_444_800_000u64, later in 0..WINDOW_MS_MAX, ms in WINDOW_MS_MIN..=WINDOW_MS_MAX

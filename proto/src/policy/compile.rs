@@ -447,6 +447,7 @@ impl<'p> Compiler<'p> {
             counts_only: self.policy.shadow || limit.max.is_none(),
             has_key: limit.key.is_some(),
             is_read: self.policy.shadow || is_read,
+            wait_ms: limit.wait_ms.filter(|_| !self.policy.shadow).unwrap_or(0),
         });
         self.limits.push(unnamed);
         let below = match self.policy.dialect {
@@ -473,10 +474,10 @@ impl<'p> Compiler<'p> {
                 Scope::Session => limit
                     .keys_max
                     .saturating_mul(site.sessions_per_grant.max(1)),
-                Scope::Grant | Scope::Server | Scope::All => limit.keys_max,
+                Scope::Grant | Scope::Caller | Scope::Server | Scope::All => limit.keys_max,
             },
             bounded: limit.max.is_some(),
-            of_grant: (limit.scope == Scope::Grant
+            of_grant: (matches!(limit.scope, Scope::Grant | Scope::Caller)
                 && limit.key.is_none()
                 && self.policy.kind == TargetKind::Tool)
                 .then_some(self.limits.len() - 1),

@@ -385,7 +385,7 @@ impl Policy {
         let scope_value = |grant: &'a str| -> &'a str {
             match (limit.scope, call.session) {
                 (Scope::Session, Some(session)) => session,
-                (Scope::Session, None) | (Scope::Grant, _) => grant,
+                (Scope::Session, None) | (Scope::Grant | Scope::Caller, _) => grant,
                 (Scope::Server, _) => &self.server,
                 (Scope::All, _) => "*",
             }
@@ -431,7 +431,9 @@ impl Policy {
         unix_ms: u64,
     ) -> Option<Denial<'a>> {
         let refused = charges.into_iter().filter_map(|charge| {
-            let amount = Some(charge.amount).filter(|amount| *amount > 0)?;
+            // A call may wait for a limit that is used up now.
+            let amount =
+                Some(charge.amount).filter(|amount| *amount > 0 && charge.limit.wait_ms == 0)?;
             let hint = usage.known_refusal(charge.limit, charge.key, amount, unix_ms)?;
             Some((charge, hint))
         });
@@ -631,7 +633,7 @@ pub(super) fn narrowness(charge: &Charge<'_>) -> u8 {
     match (charge.limit.scope, charge.keys_max.is_some()) {
         (_, true) => 2,
         (Scope::Session, false) => 0,
-        (Scope::Grant, false) => 1,
+        (Scope::Grant | Scope::Caller, false) => 1,
         (Scope::Server, false) => 3,
         (Scope::All, false) => 4,
     }

@@ -414,6 +414,9 @@ pub struct Limit {
     pub refund_on: RefundOn,
     /// Most units refunded in a window; `None` = `max`.
     pub refund_max: Option<u64>,
+    /// How long a call may wait for room.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub wait_ms: Option<u64>,
 }
 
 /// What one call counts.

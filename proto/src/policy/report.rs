@@ -370,10 +370,11 @@ impl std::fmt::Display for Summary {
 
 /// `30 per minute and session; with it goes 240 per minute and grant over all of its sessions`.
 fn limit_text(limit: &ir::Limit, sessions_per_grant: u32) -> String {
+    let wait = text::wait(limit.wait_ms);
     let Kind::Rate(window) = limit.kind else {
         let max = limit.max.unwrap_or_default();
         return format!(
-            "{max} in flight on each node for every {}",
+            "{max} in flight on each node for every {}{wait}",
             limit.scope.as_str()
         );
     };
@@ -390,7 +391,7 @@ fn limit_text(limit: &ir::Limit, sessions_per_grant: u32) -> String {
         None => String::new(),
     };
     let mut out = format!(
-        "{}{of} {per} and {}{key}",
+        "{}{of} {per} and {}{key}{wait}",
         limit.scale.show(max),
         limit.scope.as_str()
     );

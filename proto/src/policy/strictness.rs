@@ -61,6 +61,7 @@ pub(super) fn limits_as_much(new: &Limit, old: &Limit) -> bool {
     is_no_higher
         && json(&Limit {
             max: old.max,
+            wait_ms: old.wait_ms,
             ..new.clone()
         }) == json(old)
 }

@@ -134,6 +134,7 @@ pub(super) fn limit_reached(limit: &Limit, terse: bool) -> Cow<'_, str> {
         crate::limit::Scope::Grant => "grant",
         crate::limit::Scope::Server => "server",
         crate::limit::Scope::All => "gateway",
+        crate::limit::Scope::Caller => "caller",
     };
     match limit.kind {
         _ if terse => "A limit of the policy is reached".into(),
@@ -173,6 +174,13 @@ pub(crate) fn per(window: &str) -> String {
         true => format!("in {window}"),
         false => format!("per {window}"),
     }
+}
+
+/// What follows the description of a limit for which calls may wait.
+pub(crate) fn wait(wait_ms: Option<u64>) -> String {
+    wait_ms.map_or_else(String::new, |ms| {
+        format!(", with a wait of up to {} s", ms as f64 / 1e3)
+    })
 }
 
 /// Joins two sentences, and adds the full stop between them if it is missing.

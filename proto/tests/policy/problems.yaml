@@ -519,3 +519,18 @@
   told:
     - 'Error 4:29 /tools/a/limits/0/per unknown key `per`; did you mean `window`?'
     - 'Error 4:42 /tools/a/limits/0/limit unknown key `limit`; did you mean `max`?'
+
+- case: rolling and waiting limits that cannot work
+  document: |
+    version: "1"
+    default: deny
+    all_tools:
+      limits:
+        - {counter: a, window: month, max: 1, rolling: true}
+        - {counter: b, window: day, max: 1, wait: 2m}
+        - {max_in_flight: 1, rolling: true}
+  told:
+    - 'Error 5:52 /all_tools/limits/0/rolling a month has no fixed length…'
+    - 'Error 6:47 /all_tools/limits/1/wait a call can wait from 1 to 50 seconds…'
+    - 'Error 7:35 /all_tools/limits/2/rolling `rolling` does not go with `max_in_flight`'
+    - 'Note 7:23 /all_tools/limits/2/max_in_flight calls in flight are counted on each node…'

@@ -6,12 +6,12 @@ use proto::limit::{
     CounterKey,
     ledger::{
         ALLOWANCE_RULES, LeaseBatch, LeaseBatchReply, LeaseReturn, LimitWindow, NodeSession,
-        SpentReport,
+        ROLLING_RULES, SpentReport,
     },
 };
 use std::collections::BTreeMap;
 
-pub const BEFORE_ITS_WINDOW: &str = "an allowance precedes its window";
+pub const BEFORE_ITS_WINDOW: &str = "an allowance precedes the leases of its window";
 pub const ONE_FOR_A_NODE: &str = "a node has one allowance";
 pub const AT_MOST_HALF: &str = "allowances are at most half of max";
 pub const RECORDED: &str = "a confirmed balance is recorded";
@@ -54,9 +54,20 @@ impl QuotaAccounts {
         }
         let keys = self.keys_of(window);
         let max = self.in_force.get(&window.identity).copied().unwrap_or(0);
-        if self.window_of(keys[0], now_ms) >= Some(window.window) {
+        let present = self.window_of(keys[0], now_ms);
+        let books = keys
+            .iter()
+            .filter_map(|key| self.accounts.get(&(*key, window.window)));
+        let mut lines = books.flat_map(|book| book.lines.values());
+        let is_untouched =
+            self.rules >= ROLLING_RULES && lines.all(|line| line.is_implied || line.granted == 0);
+        if present > Some(window.window) || present == Some(window.window) && !is_untouched {
             return Err((BEFORE_ITS_WINDOW, how()));
         }
+        self.scenes.note_many(
+            Scene::AllowedAtOnce,
+            (present == Some(window.window)).into(),
+        );
         if has_one {
             return Err((ONE_FOR_A_NODE, how()));
         }
@@ -74,6 +85,7 @@ impl QuotaAccounts {
             book.ahead_ms = book.ahead_ms.max(-self.lag_ms);
             let line = book.lines.entry(session).or_default();
             line.granted = units.into();
+            line.is_confirmed = false;
             line.is_implied = true;
         }
         Ok(())
@@ -161,6 +173,9 @@ impl QuotaAccounts {
             let is_newest = line.is_some_and(|line| {
                 line.is_implied = false;
                 line.is_confirmed = true;
+                if balance.returned_total > line.returned && self.rules >= ROLLING_RULES {
+                    line.reported = line.reported.min(balance.spent_total.into());
+                }
                 balance.returned_total >= line.returned
             });
             let back = LeaseReturn {
@@ -186,6 +201,10 @@ impl QuotaAccounts {
                     window: status.window,
                     spent_total: breakdown.spent_total,
                 };
+                let book = self.accounts.get_mut(&(report.key, report.window));
+                if let Some(line) = book.and_then(|book| book.lines.get_mut(&session)) {
+                    line.reported = line.reported.min(report.spent_total.into());
+                }
                 self.reported(session, &report, now_ms);
             }
         }

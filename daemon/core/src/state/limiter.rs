@@ -21,6 +21,7 @@ mod directory;
 mod idle;
 mod latest;
 mod metrics;
+mod outages;
 mod outbox;
 mod rate;
 mod recalls;
@@ -32,6 +33,7 @@ mod taking;
 #[cfg(test)]
 pub(crate) mod tests;
 mod timers;
+mod turns;
 mod waiting;
 mod work;
 
@@ -40,6 +42,7 @@ pub use counter_file::StoredCount;
 pub use reported::ReportedCallId;
 pub use reservation::{Charged, Reservation};
 pub use show::{Filter, FoundCounters, LimitState, SHOW_MAX};
+pub use turns::Turn;
 
 use crate::{
     base::{heap::rarely, metrics::Ledger},
@@ -56,15 +59,16 @@ use proto::{
 use reservation::PartialReservation;
 use state::LimiterState;
 use std::{
-    path::PathBuf,
+    io,
+    path::{Path, PathBuf},
     sync::{Arc, atomic::Ordering},
     time::Duration,
 };
-use tokio::time::timeout;
+use turns::Turns;
 
 const LOG: &str = "daemon::limiter";
 
-/// Longest time for returning all quota at the end.
+/// How long a node that stops waits for the ledger to confirm another return.
 const CLOSE: Duration = Duration::from_secs(5);
 
 #[derive(Debug)]
@@ -72,6 +76,7 @@ pub struct Limiter {
     shared: Arc<LimiterState>,
     /// Takes the place of the ledger and of the counters in `shared`.
     directory: Option<Box<DirectoryQuota>>,
+    pub(crate) turns: Turns,
 }
 
 /// Why a call's charges could not be taken. All charges taken before were given back.
@@ -111,6 +116,14 @@ impl ReserveError {
         }
     }
 
+    /// Earlier calls wait for the counter of this charge.
+    pub(crate) fn behind(index: usize) -> Self {
+        Self {
+            index,
+            ..Self::of(Code::Limit)
+        }
+    }
+
     fn of(code: Code) -> Self {
         Self {
             index: usize::MAX,
@@ -129,6 +142,7 @@ impl Limiter {
         Self {
             shared: Arc::new(LimiterState::new(handle, counters_max, clock)),
             directory: None,
+            turns: Turns::default(),
         }
     }
 
@@ -155,6 +169,19 @@ impl Limiter {
         }
     }
 
+    /// Keeps in this data directory what `on_unreachable: allow` admits.
+    pub fn keep_outages_in(&self, data_dir: &Path) -> io::Result<()> {
+        self.shared.outages.keep_in(data_dir)
+    }
+
+    /// The calls in flight that this process counts under a key.
+    pub(crate) fn in_flight(&self, key: CounterKey) -> u64 {
+        match &self.directory {
+            Some(directory) => directory.in_flight(key),
+            None => self.shared.charged(key, 0),
+        }
+    }
+
     /// Reports to these metrics from now on.
     pub fn count_in(&self, ledger: Arc<Ledger>) {
         self.shared.metrics.count_in(ledger);
@@ -174,6 +201,7 @@ impl Limiter {
             tokio::select! {
                 () = shared.run() => {}
                 () = shared.keep_allowances() => {}
+                () = shared.follow_rules() => {}
             }
         }
     }
@@ -217,18 +245,9 @@ impl Limiter {
     }
 
     /// Returns all leased quota and ends the node's session, for a graceful stop. Calls that need quota are refused as
-    /// unreachable from now on. Takes a few seconds at most.
+    /// unreachable from now on. It goes on for as long as the ledger confirms returns.
     pub async fn close(&self, now: Now) {
-        self.close_within(CLOSE, now).await;
-    }
-
-    async fn close_within(&self, patience: Duration, now: Now) {
-        if timeout(patience, self.shared.close(now)).await.is_err() {
-            tracing::warn!(
-                target: LOG,
-                "the session could not be closed in time: leased quota is lost until its windows end"
-            );
-        }
+        self.shared.close(CLOSE, now).await;
     }
 
     /// Requests the leases for which these charges would wait. Nothing is taken.

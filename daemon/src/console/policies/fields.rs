@@ -1,7 +1,7 @@
 //! Reads the editor's form. The fields of a row begin with its key:
 //!
 //! ```text
-//! KEY        the action            KEY.l0  .max .amount .window .scope   a limit
+//! KEY        the action            KEY.l0  .max .amount .window .scope .wait   a limit
 //! KEY.was    what the page showed  KEY.r0  .effect .message .after .by   a rule
 //! KEY.do     a button of the row   KEY.r0.0  .path .op .value            a condition
 //! KEY.mask   a setting, by its key
@@ -242,6 +242,7 @@ impl<'f> Fields<'f> {
             max: self.text(name, ".max"),
             window: self.text(name, ".window"),
             scope: self.text(name, ".scope"),
+            wait: self.text(name, ".wait"),
             amount: argument_path(self.text(name, ".amount").trim()),
         })
     }

@@ -16,19 +16,30 @@ use crate::{
 use maud::{Markup, html};
 use proto::admin::servers::{Risk, Tool};
 
-const WINDOWS: [(&str, &str); 6] = [
+const WINDOWS: [(&str, &str); 10] = [
     ("second", "a second"),
     ("minute", "a minute"),
     ("hour", "an hour"),
     ("day", "a day"),
     ("week", "a week"),
     ("month", "a month"),
+    ("rolling second", "in any second"),
+    ("rolling minute", "in any minute"),
+    ("rolling hour", "in any hour"),
+    ("rolling day", "in any 24 hours"),
 ];
-const SCOPES: [(&str, &str); 4] = [
+const SCOPES: [(&str, &str); 5] = [
     ("grant", "for each grant"),
+    ("caller", "for each caller, on all servers"),
     ("session", "for each session"),
     ("server", "for the server"),
     ("all", "for the gateway"),
+];
+const WAITS: [(&str, &str); 4] = [
+    ("", "then deny"),
+    ("5s", "wait up to 5 s"),
+    ("15s", "wait up to 15 s"),
+    ("50s", "wait up to 50 s"),
 ];
 const EFFECTS: [(&str, &str); 3] = [
     ("require", "Allow only if"),
@@ -238,6 +249,7 @@ impl View<'_> {
                     }
                     (select(&format!("{name}.window"), "Window", &WINDOWS, &limit.window))
                     (select(&format!("{name}.scope"), "Counted", &SCOPES, &limit.scope))
+                    (select(&format!("{name}.wait"), "When it is reached", &WAITS, &limit.wait))
                     (self.button(&format!("unlimit {at}"), "Remove this limit of", html! { (Icon::Close) }))
                 }
                 @if let Some(why) = why { (problem(&note, why)) }

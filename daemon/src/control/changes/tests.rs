@@ -70,12 +70,6 @@ fn a_setting_is_harmless_only_in_the_direction_that_admits_nothing_more() {
             false,
         ),
         ("audit", kept(None), kept(Some(30)), false),
-        (
-            "access",
-            json!({ "a": { "servers": { "*": "p" } } }),
-            json!({ "a": { "servers": { "*": "p" }, "except": ["t"] } }),
-            false,
-        ),
     ] {
         let [wide, narrow] = [wide, narrow].map(|value| with(key, &value));
         let widens = |old, new| compare(old, new).iter().any(Difference::may_allow_more);
@@ -86,13 +80,18 @@ fn a_setting_is_harmless_only_in_the_direction_that_admits_nothing_more() {
 
 #[test]
 fn a_longer_except_may_pass_people_on_to_a_wider_stored_grant() {
-    let [old, new] = [json!([]), json!(["t"])].map(|except| {
-        configuration(|own| {
-            own["auth"] = json!({ "issuer": "https://id.example.com", "audience": "gate" });
-            own["access"]["a"] = json!({ "servers": { "*": "p" }, "except": except });
-        })
-    });
-    assert!(compare(&old, &new).iter().any(Difference::may_allow_more));
+    for has_people in [false, true] {
+        let [old, new] = [json!([]), json!(["t"])].map(|except| {
+            configuration(|own| {
+                own["access"]["a"] = json!({ "servers": { "*": "p" }, "except": except });
+                if !has_people {
+                    own["auth"] = json!({});
+                }
+            })
+        });
+        let widens = compare(&old, &new).iter().any(Difference::may_allow_more);
+        assert_eq!(widens, has_people);
+    }
 }
 
 #[test]

@@ -104,6 +104,11 @@ impl RememberedDenial {
         amount >= self.amount_min
     }
 
+    /// Units leave a rolling limit's span by this time, so the refusal counts no longer.
+    pub(super) fn end_by(&mut self, at_ns: u64) {
+        self.until_ns = self.until_ns.min(at_ns);
+    }
+
     pub(super) fn until_ns(&self) -> u64 {
         self.until_ns
     }

@@ -6,11 +6,12 @@
 mod balances;
 mod requests;
 mod responses;
+mod rolling;
 
 use super::{
-    CounterView, Effect, IdleState, MS, QuotaDenial, RESEND_NS, RESERVE_NS, RESERVE_REST_NS,
-    RoundTrip, Subject, WAIT_MAX_NS, WAITING_MAX, Wait, WaitingCall, denied::RememberedDenial,
-    size::Demand, units,
+    Balance, CounterView, Effect, IdleState, MS, QuotaDenial, RESEND_NS, RESERVE_NS,
+    RESERVE_REST_NS, RoundTrip, Subject, WAIT_MAX_NS, WAITING_MAX, Wait, WaitingCall,
+    denied::RememberedDenial, size::Demand, units,
 };
 #[cfg(feature = "faults")]
 use crate::faults::Faults;
@@ -33,6 +34,8 @@ pub struct Holder {
     session: Option<NodeSession>,
     round_trip: RoundTrip,
     totals: LeaseTotals,
+    /// The last balance of a rolling limit's last window, and when it is sent.
+    closing: Option<Box<(Balance, u64)>>,
     denied: Option<RememberedDenial>,
     /// The request that was sent and has no response yet.
     in_flight: Option<InFlightRequest>,
@@ -81,12 +84,17 @@ struct LeaseTotals {
     /// The ledger takes at least `reported` units for spent, and at most `claimed`.
     reported: u64,
     claimed: u64,
+    /// The ledger has yet to confirm a report that a refund has lowered. No higher one may overtake it.
+    is_lowering: bool,
+    has_asked_next: bool,
     /// The units come from an allowance, and the ledger has not confirmed that it knows the counter.
     is_unrecorded: bool,
     /// Taken out of the bucket and kept for a large call.
     reserved: u64,
     refunded: u64,
     others: u64,
+    /// The part of what was spent here that an operator has reset.
+    forgotten: u64,
     /// What the ledger had left when its last grant was too small for the waiting calls. Used for one request.
     withheld: u64,
     /// The newest generation that is known.
@@ -110,6 +118,8 @@ enum RequestReason {
     Prefetch,
     /// To learn what a request without a response has granted.
     Reconcile,
+    /// A rolling limit's window has ended.
+    NextWindow,
 }
 
 /// A call that waits.
@@ -131,6 +141,7 @@ impl Holder {
             session,
             round_trip: RoundTrip::default(),
             totals: LeaseTotals::default(),
+            closing: None,
             denied: None,
             in_flight: None,
             unanswered_since_ns: None,
@@ -174,6 +185,7 @@ impl Holder {
             reported: rest.spent(),
             claimed: rest.spent(),
             others: rest.others,
+            forgotten: rest.forgotten,
             refunded: rest.refunded,
             ..LeaseTotals::default()
         };
@@ -329,6 +341,12 @@ impl Holder {
             bucket.top_up(ticket.amount());
             return true;
         }
+        let is_dated = self.is_rolling() && bucket.may_have_reported(&ticket);
+        if is_dated && !planted!(self, RefundKeepsItsDate) {
+            self.return_reported(&ticket, now);
+            self.denied = None;
+            return true;
+        }
         let back = bucket.refund(ticket, now);
         if back {
             // The units are available at once. If they may not stay, the next poll returns them.
@@ -342,7 +360,8 @@ impl Holder {
         CounterView {
             window: totals.window.unwrap_or_default(),
             end_ms: totals.end_ms,
-            charged: units(self.spent(bucket)).saturating_add(totals.others),
+            charged: (units(self.spent(bucket)).saturating_add(totals.others))
+                .saturating_sub(totals.forgotten),
             refunded: totals.refunded,
         }
     }
@@ -380,6 +399,7 @@ impl Holder {
             && self.in_flight.is_none()
             && self.unanswered_since_ns.is_none()
             && self.totals.reserved == 0
+            && self.closing.is_none()
     }
 
     /// Whether the node could end its session without losing anything of this counter.
@@ -407,6 +427,7 @@ impl Holder {
             granted_total: totals.granted,
             returned_total: totals.returned,
             others: totals.others,
+            forgotten: totals.forgotten,
             refunded: totals.refunded,
         })
     }
@@ -416,7 +437,7 @@ impl Holder {
     pub fn is_expired(&self, heard_ms: u64) -> bool {
         let is_recalled_only = self.totals.end_ns == 0 && planted!(self, RecallForgotten);
         let past = self.totals.window.is_none() || self.totals.end_ms <= heard_ms;
-        (past || is_recalled_only) && self.is_quiet()
+        (past || is_recalled_only) && self.is_quiet() && (!self.is_rolling() || self.is_closed())
     }
 
     #[cfg(feature = "faults")]
@@ -436,6 +457,9 @@ impl Holder {
                 Err(denial) => Effect::Deny(call, self.told(denial)),
             });
         }
+        if let Some(closing) = self.next_closing(now) {
+            return Some(closing);
+        }
         if let Some(request) = self.next_request(bucket, now) {
             return Some(Effect::SendRequest(request));
         }
@@ -449,7 +473,7 @@ impl Holder {
 
     /// When to poll again at the latest, boot clock nanoseconds. Calls take units from the bucket
     /// without the holder, so poll also when [`Bucket::take_low`] says so, and at each
-    /// [`REPORT_TICK_NS`](super::REPORT_TICK_NS) until the holder is idle.
+    /// [`Holder::report_tick_ns`] until the holder is idle.
     pub fn due_ns(&self, bucket: &Bucket) -> Option<u64> {
         if !self.ready.is_empty() {
             return Some(0);
@@ -459,6 +483,7 @@ impl Holder {
             .iter()
             .map(|waiter| waiter.until_ns)
             .chain(reserved)
+            .chain(self.closing.as_deref().map(|(_, due_ns)| *due_ns))
             .chain(self.return_due_ns(bucket))
             .chain(self.request_due_ns(bucket).map(|(at_ns, _)| at_ns))
             .chain(self.balance_due_ns(bucket))

@@ -123,7 +123,7 @@ pub enum QuotaDenial {
         lost: u64,
         /// The smaller `max` of another node, if that has applied in place of this node's own.
         max: Option<u64>,
-        /// The window's end, replicated milliseconds since 1970.
+        /// The window's end, or when a rolling limit has room: replicated milliseconds since 1970.
         end_ms: u64,
     },
     /// The ledger answers, but the units that the call needs may be with another node, which has
@@ -183,6 +183,8 @@ pub struct IdleState {
     pub returned_total: u128,
     /// Units used by other nodes, as last reported.
     pub others: u64,
+    /// The part of what was spent here that an operator has reset.
+    pub forgotten: u64,
     /// Units refunded on this node in the window, as far as they count towards `refund_max`.
     pub refunded: u64,
 }
@@ -190,7 +192,7 @@ pub struct IdleState {
 impl IdleState {
     /// Units charged in the window as far as this node knows.
     pub fn charged(&self) -> u64 {
-        self.spent().saturating_add(self.others)
+        (self.spent().saturating_add(self.others)).saturating_sub(self.forgotten)
     }
 
     fn spent(&self) -> u64 {

@@ -6,7 +6,8 @@
 //! allowance therefore takes one step, however many counters there are.
 
 use super::{
-    ALLOWANCE_LEAD_MS_MAX, ALLOWANCE_RULES, Ledger, LimitWindow, NodeSession, Refusal,
+    ALLOWANCE_LEAD_MS_MAX, ALLOWANCE_RULES, Ledger, LimitWindow, NodeSession, ROLLING_RULES,
+    Refusal,
     counter::HolderTotals,
     limits::LedgerLimit,
     nodes::{Node, SessionState},
@@ -158,11 +159,13 @@ impl Ledger {
             }
             _ => {}
         }
-        // No counter of a window exists before it begins, so none has leased what is granted here.
+        // Each lease makes a counter, so a window without one has leased nothing of what is granted here.
         let present = limit.window.id(self.now_ms);
-        let is_next = present.checked_add(1) == Some(wanted.window)
-            || (planted!(self, AllowanceForBegunWindow) && present == wanted.window);
-        let may_allow = is_next
+        let is_untouched = self.rules >= ROLLING_RULES && !self.counted.contains(&key)
+            || planted!(self, AllowanceForBegunWindow);
+        let is_free = present.checked_add(1) == Some(wanted.window)
+            || present == wanted.window && is_untouched;
+        let may_allow = is_free
             && start_ms.saturating_sub(self.now_ms) <= ALLOWANCE_LEAD_MS_MAX
             && limit.window.is_short()
             && limit.has(node.slot)

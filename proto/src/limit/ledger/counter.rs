@@ -3,6 +3,7 @@
 use super::{
     NodeSession,
     nodes::Nodes,
+    rolling::Dates,
     table::{Value, Wide},
 };
 use crate::{
@@ -25,10 +26,12 @@ pub(super) struct HolderTotals {
     pub(super) returned: Wide,
 }
 
-/// The totals of further nodes, sorted by node.
+/// What only some counters have.
 #[derive(Clone, Debug, Default)]
-struct OtherHolders {
+struct More {
+    /// The totals of further nodes, sorted by node.
     rows: Vec<HolderTotals>,
+    dates: Option<Box<Dates>>,
 }
 
 /// With its first holder inline, a counter takes 104 bytes.
@@ -42,7 +45,7 @@ pub(super) struct Counter {
     pub(super) generation: u64,
     /// Node 0, which does not exist, if there is none.
     first: HolderTotals,
-    more: Option<Box<OtherHolders>>,
+    more: Option<Box<More>>,
 }
 
 impl Default for Counter {
@@ -95,6 +98,22 @@ impl Counter {
         Identity(self.identity.0)
     }
 
+    pub(super) fn with_dates(mut self, dates: Option<Dates>) -> Self {
+        if let Some(dates) = dates {
+            self.more.get_or_insert_default().dates = Some(dates.into());
+        }
+        self
+    }
+
+    /// Only the counter of a rolling limit has them.
+    pub(super) fn dates(&self) -> Option<&Dates> {
+        self.more.as_ref()?.dates.as_deref()
+    }
+
+    pub(super) fn dates_mut(&mut self) -> Option<&mut Dates> {
+        self.more.as_mut()?.dates.as_deref_mut()
+    }
+
     /// Every node's totals, in no meaningful order.
     pub(super) fn rows(&self) -> impl Iterator<Item = &HolderTotals> {
         let first = (self.first.node != NodeId(0)).then_some(&self.first);
@@ -114,7 +133,7 @@ impl Counter {
 
     /// Replaces a node's totals.
     pub(super) fn put(&mut self, row: HolderTotals) {
-        let is_free = self.first.node == NodeId(0) && self.more.is_none();
+        let is_free = self.rows().next().is_none();
         if is_free || self.first.node == row.node {
             self.first = row;
             return;
@@ -137,7 +156,7 @@ impl Counter {
         }
         if let Some(more) = &mut self.more {
             more.rows.retain_mut(change);
-            if more.rows.is_empty() {
+            if more.rows.is_empty() && more.dates.is_none() {
                 self.more = None;
             }
         }
@@ -152,7 +171,11 @@ impl Value for Counter {
             .word(self.window)
             .word(end_ms)
             .word(self.used)
-            .word(self.generation)
+            .word(self.generation);
+        let own = self
+            .dates()
+            .into_iter()
+            .fold(own, |own, dates| dates.digest(own))
             .finish();
         // The counter is part of each row's digest: otherwise two counters could swap their rows unnoticed.
         self.rows().fold(own, |sum, row| {

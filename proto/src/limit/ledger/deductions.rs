@@ -14,6 +14,7 @@ use crate::id::NodeId;
 #[derive(Clone, Copy)]
 pub(super) struct Deductions<'a> {
     pub(super) rules: u32,
+    pub(super) now_ms: u64,
     pub(super) used_up_ms: Option<u64>,
     pub(super) nodes: &'a Nodes,
     pub(super) limits: &'a LedgerLimits,
@@ -43,6 +44,7 @@ impl Ledger {
         };
         Deductions {
             rules,
+            now_ms: self.now_ms,
             used_up_ms: self.used_up_ms,
             nodes: &self.nodes,
             limits: &self.limits,

@@ -7,6 +7,7 @@ use super::{
     deductions::Deductions,
     limits::{LedgerLimit, LedgerLimits, NodeSet},
     nodes::{Node, Nodes},
+    rolling::Dates,
     table::{FrozenTable, Keys, Table, Wide},
 };
 use crate::{
@@ -44,6 +45,8 @@ enum Piece {
     Opened(Identity),
     /// Version 6 of the rules has none.
     Allowance(WindowKey, GrantedAllowance),
+    /// Like `Spent`, for a rolling limit. Version 7 of the rules has none.
+    Rolling(CounterPiece, Vec<u64>, Dates),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -163,21 +166,30 @@ impl Ledger {
                         "an allowance is over, comes twice or is one too many",
                     )?;
                 }
-                Piece::Counter(piece) => ledger.restore_counter(piece, &[])?,
-                Piece::Spent(piece, spent) => ledger.restore_counter(piece, &spent)?,
+                Piece::Counter(piece) => ledger.restore_counter(piece, &[], None)?,
+                Piece::Spent(piece, spent) => ledger.restore_counter(piece, &spent, None)?,
+                Piece::Rolling(piece, spent, dates) => {
+                    ledger.restore_counter(piece, &spent, Some(dates))?
+                }
             }
         }
         ledger.limits = Arc::new(limits);
         Ok(ledger)
     }
 
-    fn restore_counter(&mut self, piece: CounterPiece, spent: &[u64]) -> Result<(), LoadError> {
+    fn restore_counter(
+        &mut self,
+        piece: CounterPiece,
+        spent: &[u64],
+        dates: Option<Dates>,
+    ) -> Result<(), LoadError> {
         ensure(
             self.counters.len() < self.bounds.counters_max,
             "too many counters",
         )?;
         let (key, end_ms) = (piece.key, piece.end_ms);
-        let counter = piece.counter(spent)?;
+        let counter = piece.counter(spent)?.with_dates(dates);
+        self.counted.insert((end_ms, counter.identity()));
         ensure(
             self.counters.insert(key, end_ms, counter),
             "a counter is over or comes twice",
@@ -189,6 +201,7 @@ impl Frozen {
     pub(super) fn deductions(&self) -> Deductions<'_> {
         Deductions {
             rules: self.rules,
+            now_ms: self.now_ms,
             used_up_ms: self.used_up_ms,
             nodes: &self.nodes,
             limits: &self.limits,
@@ -305,7 +318,9 @@ impl CounterPiece {
             generation: counter.generation,
             rows: rows.collect(),
         };
-        if spent.iter().all(|spent| *spent == 0) {
+        if let Some(dates) = counter.dates() {
+            Piece::Rolling(piece, spent, dates.clone())
+        } else if spent.iter().all(|spent| *spent == 0) {
             Piece::Counter(piece)
         } else {
             Piece::Spent(piece, spent)

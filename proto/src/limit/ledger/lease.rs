@@ -2,11 +2,12 @@
 
 use super::{
     ALLOWANCE_RULES, Balance, Group, LeaseBatch, LeaseBatchReply, LeaseOutcome, LeaseRequest,
-    LeaseReturn, LeaseStatus, Ledger, NodeSession, Refusal, SWEPT_PER_COUNTER, SpentReport,
-    USED_UP,
+    LeaseReturn, LeaseStatus, Ledger, NodeSession, ROLLING_RULES, Refusal, SWEPT_PER_COUNTER,
+    SpentReport, USED_UP,
     counter::{Counter, HolderTotals},
     deductions::Tally,
     nodes::SessionState,
+    rolling::{Dates, Places, stored_key},
     table::{EntryIndex, Keys, Wide},
 };
 use crate::{
@@ -24,12 +25,16 @@ struct OpenRow {
     /// `None`: the key has no counter in its present window.
     place: Option<EntryIndex>,
     row: HolderTotals,
+    /// The row as it was opened.
+    before: HolderTotals,
     /// The sums of the counter when the row was opened.
     tally: Tally,
     /// The counter's stored total with this row, and the rest of what is used.
     stored: u64,
     implied: u64,
     generation: u64,
+    /// The generation of the last window, whose credits count for a rolling limit too.
+    carried_generation: u64,
     /// The row says something that the counter does not store yet.
     is_changed: bool,
 }
@@ -39,7 +44,7 @@ impl OpenRow {
         self.stored.saturating_add(self.implied)
     }
 
-    /// Totals only grow, except that a return shows that nothing else is left.
+    /// Totals only grow, except with a return.
     fn note_spent(&mut self, spent_total: u64) {
         let spent = spent_total.min(self.row.out);
         if spent > self.row.spent {
@@ -107,7 +112,14 @@ impl Ledger {
         let max = slot.map_or(limit.active_max, |slot| limit.max_for(slot));
         let ahead_max = limit.window.ahead_max(max);
         let limit_generation = limit.generation;
-        let mut open = self.open_row(session, node, request.identity, request.key)?;
+        let span_ms = limit.window.span_ms();
+        let mut open = self.open_row(
+            session,
+            node,
+            request.identity,
+            request.key,
+            self.places(request.key),
+        )?;
         if open.window != limit.window.id(self.now_ms) {
             return Err(Refusal::Conflict);
         }
@@ -119,7 +131,7 @@ impl Ledger {
         }
         // What a node has spent can shrink with a refund, so an overtaken message says nothing.
         let is_newest = returned >= open.row.returned.0;
-        self.credit_return(&mut open, returned)?;
+        self.credit_return(&mut open, returned, spent_total)?;
         let spent = spent_total.filter(|_| is_present && is_newest).unwrap_or(0);
         open.note_spent(spent);
 
@@ -167,22 +179,37 @@ impl Ledger {
         open.row.out = open.row.out.checked_add(grant).ok_or(Refusal::Overflow)?;
         open.stored = open.stored.checked_add(grant).ok_or(Refusal::Overflow)?;
         open.is_changed |= grant > 0;
-        let is_exact = request.waiting && grant > 0 && open.row.out == needed;
+        // A rolling limit must not date units before their call has them.
+        let may_assume = span_ms.is_none() || planted!(self, DatedByGrant);
+        let is_exact = may_assume && request.waiting && grant > 0 && open.row.out == needed;
         if is_exact && is_newest && spent_total.is_some() {
             // The call takes all that the node has, so no report has to follow.
             open.note_spent(needed);
         }
         self.store(&open, request.group)?;
 
+        let mut end_ms = open.end_ms;
+        if let Some(span_ms) = span_ms.filter(|_| available < min && open.used() <= USED_UP / 2) {
+            let missing = open.used().saturating_add(min).saturating_sub(max);
+            let missing = missing.saturating_sub(open.tally.held).max(1);
+            let Places { present, last } = self.places(open.key);
+            let room_ms = (self.deductions()).room_ms(
+                self.counter_at(present),
+                self.counter_at(last),
+                missing,
+            );
+            end_ms = room_ms.unwrap_or(end_ms.saturating_add(span_ms));
+        }
         let status = LeaseStatus {
             window: open.window,
-            end_ms: open.end_ms,
+            end_ms,
             granted_total: open.row.granted(),
             returned_total: open.row.returned.0,
             used: used_shown(open.used(), max).into(),
             remaining: available.saturating_sub(grant),
             ttl_ms: (open.end_ms.saturating_sub(self.now_ms)).min(self.bounds.hold_ms),
-            generation: open.generation.saturating_add(limit_generation),
+            generation: (open.generation.saturating_add(open.carried_generation))
+                .saturating_add(limit_generation),
         };
         let mut breakdown = open.tally.breakdown(open.used(), max, open.row.spent);
         if open.used() > USED_UP / 2 {
@@ -201,7 +228,12 @@ impl Ledger {
     /// Records a balance. An error means that the node must send it again.
     fn record(&mut self, session: NodeSession, balance: &Balance) -> Result<(), Refusal> {
         let node = self.nodes.check_session(session)?;
-        let mut open = self.open_row(session, node, balance.identity, balance.key)?;
+        let mut places = self.places(balance.key);
+        if (self.counter_at(places.last)).is_some_and(|last| last.window == balance.window) {
+            // The balance closes the last window of a rolling limit.
+            places.present = places.last.take();
+        }
+        let mut open = self.open_row(session, node, balance.identity, balance.key, places)?;
         if balance.window > open.window {
             return Err(Refusal::UnknownCounter);
         }
@@ -212,7 +244,7 @@ impl Ledger {
             return Ok(());
         }
         let is_newest = balance.returned_total >= open.row.returned.0;
-        self.credit_return(&mut open, balance.returned_total)?;
+        self.credit_return(&mut open, balance.returned_total, Some(balance.spent_total))?;
         if is_newest {
             open.note_spent(balance.spent_total);
         }
@@ -227,19 +259,20 @@ impl Ledger {
     ) -> Result<(), Refusal> {
         let node = self.nodes.check_session(session)?;
         // Nothing is credited to a window that is over, whether or not its counter was already replaced.
-        let Some((counter, _)) = self.counters.get(returned.key) else {
+        let places = self.places(returned.key);
+        let Some(counter) = self.counter_at(places.present) else {
             return Ok(());
         };
         if counter.window != returned.window && !planted!(self, MergeWithoutWindowCheck) {
             return Ok(());
         }
-        let mut open = self.open_row(session, node, counter.identity(), returned.key)?;
+        let mut open = self.open_row(session, node, counter.identity(), returned.key, places)?;
         if self.rules < ALLOWANCE_RULES {
             // Earlier releases credit the stored number, also where it is a mark for "used up".
             open.stored = counter.used;
         }
         let before = open.generation;
-        self.credit_return(&mut open, returned.returned_total)?;
+        self.credit_return(&mut open, returned.returned_total, None)?;
         if open.generation == before {
             return Ok(());
         }
@@ -279,8 +312,9 @@ impl Ledger {
         node: NodeId,
         identity: Identity,
         key: CounterKey,
+        places: Places,
     ) -> Result<OpenRow, Refusal> {
-        let place = self.counters.find(key);
+        let place = places.present;
         let unseen;
         let (counter, end_ms) = match place {
             Some(place) => self.counters.at(place),
@@ -297,7 +331,14 @@ impl Ledger {
             return Err(Refusal::Conflict);
         }
         let deductions = self.deductions();
-        let tally = deductions.tally(counter, end_ms, Some(node));
+        let end_ms = counter.dates().map_or(end_ms, |dates| dates.end_ms);
+        let mut tally = deductions.tally(counter, end_ms, Some(node));
+        let last = self.counter_at(places.last);
+        if let Some(carry) = last.map(|last| self.carry(last)) {
+            tally.used = tally.used.saturating_add(carry.used);
+            tally.held = tally.held.saturating_add(carry.held);
+            tally.lost = tally.lost.saturating_add(carry.lost);
+        }
         let (row, allowance) = deductions.own_row(counter, end_ms, node, session);
         let stored = (deductions.stored(counter)).saturating_add(allowance.unwrap_or(0));
         Ok(OpenRow {
@@ -307,23 +348,34 @@ impl Ledger {
             end_ms,
             place,
             row,
+            before: row,
             tally,
             stored,
             implied: tally.used.saturating_sub(stored),
             generation: counter.generation,
+            carried_generation: last.map_or(0, |last| last.generation),
             // A reply that contains an allowance lets the node spend it, so it must survive a release.
             is_changed: allowance.is_some(),
         })
     }
 
-    /// Credits what a session has returned beyond what the ledger knew.
-    fn credit_return(&mut self, open: &mut OpenRow, returned_total: u128) -> Result<(), Refusal> {
+    /// Credits what a session has returned beyond what the ledger knew. Such a message is the
+    /// newest, so what it says is spent holds, also if a refund has lowered that.
+    fn credit_return(
+        &mut self,
+        open: &mut OpenRow,
+        returned_total: u128,
+        spent_total: Option<u64>,
+    ) -> Result<(), Refusal> {
         let Merged::Row(row, credited) = self.merge(open.row, returned_total) else {
             self.quarantine(open.row.session);
             return Err(Refusal::Quarantined);
         };
         open.row = row;
         if credited > 0 {
+            if let Some(spent) = spent_total.filter(|_| self.rules >= ROLLING_RULES) {
+                open.row.spent = open.row.spent.min(spent);
+            }
             // The total can be less than the credit only if the counter was reset meanwhile.
             open.stored = open.stored.saturating_sub(credited);
             open.generation = open.generation.saturating_add(1);
@@ -334,7 +386,11 @@ impl Ledger {
 
     /// Writes a row back, and creates its counter if there is something to store.
     fn store(&mut self, open: &OpenRow, group: Option<Group>) -> Result<(), Refusal> {
+        let now_ms = self.now_ms;
         let write = |counter: &mut Counter| {
+            if let Some(dates) = counter.dates_mut() {
+                dates.update(open.before.spent, open.row.spent, now_ms);
+            }
             counter.used = open.stored;
             counter.generation = open.generation;
             counter.put(open.row);
@@ -346,14 +402,22 @@ impl Ledger {
                     return Err(Refusal::Overflow);
                 }
                 self.reserve_room(group, open.end_ms)?;
-                let mut counter = Counter::new(open.identity, open.window, open.stored);
+                let limit = self.limits.get(open.identity);
+                let dates = limit.and_then(|limit| Dates::of(limit.window, open.window));
+                let until_ms = dates.as_ref().map_or(open.end_ms, Dates::until_ms);
+                let mut counter =
+                    Counter::new(open.identity, open.window, open.stored).with_dates(dates);
                 if open.is_changed {
                     write(&mut counter);
                 }
-                if !self.counters.insert(open.key, open.end_ms, counter) {
+                if !self
+                    .counters
+                    .insert(stored_key(open.key, &counter), until_ms, counter)
+                {
                     // What is not recorded must not be granted.
                     return Err(Refusal::Overflow);
                 }
+                self.counted.insert((until_ms, open.identity));
             }
             _ => {}
         }

@@ -136,10 +136,10 @@ impl LedgerLimits {
         }
         let mut new = BTreeMap::new();
         for definition in definitions {
-            let window = match definition.window {
-                Window::Duration(ms) => Window::duration(ms).map_err(|_| Refusal::Overflow)?,
-                word => word,
-            };
+            let window = definition.window;
+            if let Window::Duration(ms) | Window::Rolling(ms) = window {
+                Window::duration(ms).map_err(|_| Refusal::Overflow)?;
+            }
             if definition.max > UNITS_MAX && definition.max != u64::MAX {
                 return Err(Refusal::Overflow);
             }
@@ -356,8 +356,10 @@ impl LedgerLimit {
         }
     }
 
-    /// Whether the window had begun by `used_up_ms` and was not opened since.
+    /// Whether the window had begun by `used_up_ms` and was not opened since. A rolling limit would
+    /// carry such a window into the next one.
     pub(super) fn counts_as_used_up(&self, window: u64, used_up_ms: Option<u64>) -> bool {
+        let window = window.saturating_sub(self.window.span_ms().is_some().into());
         !self.is_opened && used_up_ms.is_some_and(|until_ms| window <= self.window.id(until_ms))
     }
 
@@ -417,6 +419,7 @@ impl LedgerLimit {
             Window::Duration(ms) => (0, ms),
             Window::Week => (1, 0),
             Window::Month => (2, 0),
+            Window::Rolling(ms) => (3, ms),
         };
         let digest = Digest::new("limit")
             .wide(identity.0)

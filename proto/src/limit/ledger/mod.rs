@@ -3,7 +3,7 @@
 //! ```text
 //! OpenSession ► nodes ── session ──┐        Define ► limits (the smallest `max` of the voters is active)
 //! LeaseBatch, Lease, Return ► lease.rs ─► counters: used units, and what each node holds
-//! Allow, Release ► allowances ─────┤        deductions.rs adds the two up
+//! Allow, Release ► allowances ─────┤        deductions.rs adds the two up, and rolling.rs the carry
 //! CloseSession, ExpireSession ─────┘        Credit, Reset, OpenWindows, SetClock ► operate.rs
 //! ```
 //!
@@ -21,6 +21,7 @@ mod lease;
 mod limits;
 mod nodes;
 mod operate;
+mod rolling;
 mod show;
 mod table;
 mod types;
@@ -30,11 +31,11 @@ pub use types::*;
 
 use super::CounterKey;
 use crate::{digest::Digest, id::NodeId};
-use allowances::AllowanceTable;
+use allowances::{AllowanceTable, WindowKey};
 use counter::Counter;
 use limits::LedgerLimits;
 use nodes::{Nodes, OpenedSession, SessionState};
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 use table::{Keys, Table};
 
 /// A limit that no session defines any more is kept at least this long: calls that were evaluated with the former view
@@ -64,6 +65,8 @@ pub struct Ledger {
     counters: Table<Counter>,
     groups: Table<Keys>,
     allowances: Arc<AllowanceTable>,
+    /// The windows that have a counter. This follows from `counters`, and is not stored.
+    counted: BTreeSet<WindowKey>,
     /// The version of the rules. It is not part of the state: each batch sets it.
     rules: u32,
     #[cfg(feature = "faults")]
@@ -81,7 +84,8 @@ impl Ledger {
             counters: Table::new(0),
             groups: Table::new(0),
             allowances: Arc::default(),
-            rules: ALLOWANCE_RULES,
+            counted: BTreeSet::new(),
+            rules: ROLLING_RULES,
             #[cfg(feature = "faults")]
             faults: crate::faults::Faults::default(),
         }
@@ -105,6 +109,9 @@ impl Ledger {
         self.counters.expire(self.now_ms);
         self.groups.expire(self.now_ms);
         AllowanceTable::expire(&mut self.allowances, self.now_ms);
+        while (self.counted.first()).is_some_and(|(end_ms, _)| *end_ms <= self.now_ms) {
+            self.counted.pop_first();
+        }
         self.sweep(SWEPT_PER_BATCH);
     }
 
@@ -257,8 +264,8 @@ impl Ledger {
 
     /// Units used in a counter's present window: spent, or held by nodes.
     pub fn used(&self, key: CounterKey) -> u128 {
-        self.counters.get(key).map_or(0, |(counter, end_ms)| {
-            self.deductions().tally(counter, end_ms, None).used.into()
+        self.shown(key).map_or(0, |(counter, end_ms)| {
+            self.deductions().tally(&counter, end_ms, None).used.into()
         })
     }
 

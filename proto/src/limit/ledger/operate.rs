@@ -3,6 +3,7 @@
 use super::{
     ALLOWANCE_RULES, Ledger, Refusal, SESSIONS_SKIPPED, UsedUp,
     counter::HolderTotals,
+    rolling::Places,
     table::{EntryIndex, Table},
 };
 use crate::{
@@ -17,10 +18,15 @@ impl Ledger {
     /// the number of units. The nodes may have spent them after their last report: up to that much more than `max` may
     /// then be charged.
     pub fn credit(&mut self, key: CounterKey) -> Result<u128, Refusal> {
-        let (place, allowed) = self.store_implied(key)?;
+        let places = self.places_to_change(key)?;
+        Ok(places.map(|place| u128::from(self.credit_one(place))).sum())
+    }
+
+    fn credit_one(&mut self, place: EntryIndex) -> u64 {
+        let allowed = self.store_implied(place);
         let nodes = &self.nodes;
         let credits_spent = planted!(self, CreditOfSpent);
-        let lost = self.counters.edit(place, |counter| {
+        self.counters.edit(place, |counter| {
             let mut lost = 0u64;
             counter.retain(|row| {
                 let is_lost = nodes.is_lost(row.session);
@@ -38,14 +44,20 @@ impl Ledger {
                 counter.generation = counter.generation.saturating_add(1);
             }
             lost
-        });
-        Ok(lost.into())
+        })
     }
 
     /// Forgets what was spent or lost of a counter. What live sessions have not reported as spent
     /// stays deducted, because they can still spend it. Before version 7 of the rules it does not.
     pub fn reset(&mut self, key: CounterKey) -> Result<(), Refusal> {
-        let (place, allowed) = self.store_implied(key)?;
+        for place in self.places_to_change(key)? {
+            self.reset_one(place);
+        }
+        Ok(())
+    }
+
+    fn reset_one(&mut self, place: EntryIndex) {
+        let allowed = self.store_implied(place);
         let nodes = &self.nodes;
         let keeps_held = self.rules >= ALLOWANCE_RULES && !planted!(self, ResetForgetsHeld);
         self.counters.edit(place, |counter| {
@@ -57,14 +69,25 @@ impl Ledger {
             let held = held.fold(0, u64::saturating_add);
             counter.used = if keeps_held { held } else { 0 };
             counter.generation = counter.generation.saturating_add(1);
+            if let Some(dates) = counter.dates_mut() {
+                dates.clear();
+            }
         });
-        Ok(())
+    }
+
+    /// A counter's present window, and the last one if its limit is rolling.
+    fn places_to_change(
+        &self,
+        key: CounterKey,
+    ) -> Result<impl Iterator<Item = EntryIndex> + use<>, Refusal> {
+        let Places { present, last } = self.places(key);
+        present.or(last).ok_or(Refusal::UnknownCounter)?;
+        Ok(present.into_iter().chain(last))
     }
 
     /// Stores the rows that allowances imply, so that an operator's change covers them. Returns the
-    /// counter and the nodes that have an allowance of it.
-    fn store_implied(&mut self, key: CounterKey) -> Result<(EntryIndex, Vec<NodeId>), Refusal> {
-        let place = self.counters.find(key).ok_or(Refusal::UnknownCounter)?;
+    /// nodes that have an allowance of the counter.
+    fn store_implied(&mut self, place: EntryIndex) -> Vec<NodeId> {
         let (counter, end_ms) = self.counters.at(place);
         let allowances = self.allowances.of((end_ms, counter.identity()));
         let allowed = allowances.iter().map(|allowance| allowance.node).collect();
@@ -75,7 +98,7 @@ impl Ledger {
                 counter.put(row);
             }
         });
-        Ok((place, allowed))
+        allowed
     }
 
     /// Opens the windows that count as used up: of these limits, or of all. What was charged in them stays unknown, so up
@@ -107,7 +130,14 @@ impl Ledger {
             let window = limit.window.id(self.now_ms);
             let counts = limit.active_max != u64::MAX && limit.retired_ms.is_none();
             let is_used_up = counts && limit.counts_as_used_up(window, self.used_up_ms);
-            is_used_up.then(|| limit.window.bounds_ms(window).1)
+            let carries = limit.counts_as_used_up(window.saturating_add(1), self.used_up_ms);
+            let carries = carries && limit.window.span_ms().is_some();
+            is_used_up.then(|| {
+                limit
+                    .window
+                    .bounds_ms(window.saturating_add(carries.into()))
+                    .1
+            })
         })
     }
 
@@ -140,6 +170,7 @@ impl Ledger {
         self.counters = Table::new(self.now_ms);
         self.groups = Table::new(self.now_ms);
         self.allowances = Arc::default();
+        self.counted.clear();
     }
 }
 

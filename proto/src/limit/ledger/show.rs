@@ -6,12 +6,14 @@ use super::{
     counter::{Counter, HolderTotals},
     deductions::Deductions,
     lease::used_shown,
+    rolling::stored_key,
 };
 use crate::{
     id::NodeId,
     limit::{CounterKey, Identity},
 };
 use std::{
+    borrow::Cow,
     cmp::Reverse,
     collections::{BTreeMap, BTreeSet, BinaryHeap},
 };
@@ -28,20 +30,20 @@ impl Ledger {
                 .identity
                 .is_none_or(|identity| identity == counter.identity())
         };
-        match self.counters.get(key) {
-            Some((counter, end_ms)) if fits(counter) && counters.most > 0 => {
-                (vec![row(self.deductions(), key, counter, end_ms)], 1)
+        match self.shown(key) {
+            Some((counter, end_ms)) if fits(&counter) && counters.most > 0 => {
+                (vec![row(self.deductions(), key, &counter, end_ms)], 1)
             }
-            Some((counter, _)) if fits(counter) => (Vec::new(), 1),
+            Some((counter, _)) if fits(&counter) => (Vec::new(), 1),
             _ => (Vec::new(), 0),
         }
     }
 
     /// What can still be leased of a counter in its present window, and the generation that a lease would report.
     pub fn available(&self, key: CounterKey) -> Option<(u64, u64)> {
-        let (counter, end_ms) = self.counters.get(key)?;
+        let (counter, end_ms) = self.shown(key)?;
         let limit = self.limits.get(counter.identity())?;
-        let used = self.deductions().tally(counter, end_ms, None).used;
+        let used = self.deductions().tally(&counter, end_ms, None).used;
         Some((
             limit.active_max.saturating_sub(used),
             counter.generation.saturating_add(limit.generation),
@@ -50,7 +52,7 @@ impl Ledger {
 
     /// The limit of a counter that the ledger has seen in its present window.
     pub fn identity_of(&self, key: CounterKey) -> Option<Identity> {
-        Some(self.counters.get(key)?.0.identity())
+        Some(self.shown(key)?.0.identity())
     }
 
     /// The present window of a counter, and the live sessions that hold units of it. Of a counter
@@ -71,16 +73,18 @@ impl Ledger {
     }
 
     fn live_rows(&self, identity: Identity, key: CounterKey) -> Option<(u64, Vec<HolderTotals>)> {
-        let unseen;
-        let (counter, end_ms) = match self.counters.get(key) {
+        let (counter, end_ms) = match self.shown(key) {
             Some(known) => known,
             None => {
                 let window = self.limits.get(identity)?.window;
-                unseen = Counter::new(identity, window.id(self.now_ms), 0);
-                (&unseen, window.bounds_ms(unseen.window).1)
+                let id = window.id(self.now_ms);
+                (
+                    Cow::Owned(Counter::new(identity, id, 0)),
+                    window.bounds_ms(id).1,
+                )
             }
         };
-        let rows = self.deductions().rows(counter, end_ms);
+        let rows = self.deductions().rows(&counter, end_ms);
         let rows = rows.filter(|row| row.out > 0 && self.nodes.is_live(row.session));
         Some((counter.window, rows.collect()))
     }
@@ -199,7 +203,7 @@ impl Frozen {
         let most = counters.most.min(ROWS_MAX);
         let mut first: BinaryHeap<Rank> = BinaryHeap::with_capacity(most.saturating_add(1));
         let mut total = 0u64;
-        for (key, end_ms, counter) in self.counters.iter() {
+        for (key, counter, end_ms) in self.shown() {
             let fits = counters.key.is_none_or(|wanted| wanted == key)
                 && counters
                     .identity
@@ -209,7 +213,7 @@ impl Frozen {
             }
             total = total.saturating_add(1);
             let fullness = if counters.fullest {
-                self.permille(counter, end_ms)
+                self.permille(&counter, end_ms)
             } else {
                 0
             };
@@ -225,12 +229,34 @@ impl Frozen {
             .enumerate()
             .map(|(at, (_, key))| (*key, at))
             .collect();
-        for (key, end_ms, counter) in self.counters.iter() {
+        for (key, counter, end_ms) in self.shown() {
             if let Some(at) = places.get(&key) {
-                rows[*at] = Some(row(self.deductions(), key, counter, end_ms));
+                rows[*at] = Some(row(self.deductions(), key, &counter, end_ms));
             }
         }
         (rows.into_iter().flatten().collect(), total)
+    }
+
+    /// Every counter, as [`Ledger::shown`] has it.
+    fn shown(&self) -> impl Iterator<Item = (CounterKey, Cow<'_, Counter>, u64)> {
+        let deductions = self.deductions();
+        let mut rolling = BTreeMap::<_, [Option<&Counter>; 2]>::new();
+        for (key, _, counter) in self.counters.iter() {
+            if let Some(dates) = counter.dates() {
+                let is_last = dates.end_ms <= deductions.now_ms;
+                rolling.entry(stored_key(key, counter)).or_default()[usize::from(is_last)] =
+                    Some(counter);
+            }
+        }
+        let spans = rolling
+            .into_iter()
+            .filter_map(move |(key, [present, last])| {
+                let (counter, end_ms) = deductions.last_span(present, last)?;
+                Some((key, counter, end_ms))
+            });
+        let fixed = (self.counters.iter()).filter(|(.., counter)| counter.dates().is_none());
+        let fixed = fixed.map(|(key, end_ms, counter)| (key, Cow::Borrowed(counter), end_ms));
+        fixed.chain(spans)
     }
 
     /// How much of its `max` a counter has spent.

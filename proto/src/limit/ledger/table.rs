@@ -171,10 +171,6 @@ impl<T: Value> Table<T> {
         (&slot.value, slot.end_ms)
     }
 
-    pub(super) fn get(&self, key: CounterKey) -> Option<(&T, u64)> {
-        self.find(key).map(|place| self.at(place))
-    }
-
     pub(super) fn edit<R>(&mut self, place: EntryIndex, change: impl FnOnce(&mut T) -> R) -> R {
         let slot = slot_mut(&mut self.chunks, place.0);
         let before = slot.value.digest(slot.key(), slot.end_ms);

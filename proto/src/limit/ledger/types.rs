@@ -99,6 +99,9 @@ pub const REPORTS_MAX: usize = 512;
 
 /// The version of the rules since which there are allowances and [`LeaseBatch`].
 pub const ALLOWANCE_RULES: u32 = 7;
+/// The version of the rules since which there are rolling limits, allowances for a window that has
+/// begun, and returns that correct what was reported as spent.
+pub const ROLLING_RULES: u32 = 8;
 /// An allowance is granted at most this long before its window begins, milliseconds.
 pub const ALLOWANCE_LEAD_MS_MAX: u64 = 10_000;
 /// Most windows in one command about allowances.
@@ -210,7 +213,8 @@ pub struct Loss {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LeaseStatus {
     pub window: u64,
-    /// That window's end, replicated milliseconds since 1970.
+    /// That window's end, replicated milliseconds since 1970. If a rolling limit refuses, it is when
+    /// enough units will have left the span.
     pub end_ms: u64,
     /// Units granted to the requester in the window so far.
     pub granted_total: u128,
@@ -290,7 +294,8 @@ pub struct Row {
     pub key: CounterKey,
     pub identity: Identity,
     pub window: u64,
-    /// Its end, replicated milliseconds since 1970.
+    /// Its end, replicated milliseconds since 1970. The row of a rolling limit covers the last span,
+    /// and this is when the next unit leaves it.
     pub end_ms: u64,
     /// The active `max`; 0: no node defines the limit any more.
     pub max: u64,

@@ -46,8 +46,8 @@ impl Policy {
         for (limit, LimitName { tool, counter }) in self.limits.iter_mut().zip(&*self.limit_names) {
             let limit = Arc::make_mut(limit);
             limit.label = label(&[server, &self.name, tool, counter]);
-            // A limit over the whole gateway has the same counter on every server.
-            let server = if limit.scope == Scope::All {
+            // These scopes have the same counter on every server.
+            let server = if matches!(limit.scope, Scope::All | Scope::Caller) {
                 "*"
             } else {
                 server

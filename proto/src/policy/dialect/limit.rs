@@ -22,6 +22,7 @@ pub(super) fn calls(counter: String, window: Window, max: u64, scope: Scope) -> 
         on_unreachable: OnUnreachable::Deny,
         refund_on: RefundOn::default(),
         refund_max: None,
+        wait_ms: None,
     }
 }
 

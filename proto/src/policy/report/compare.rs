@@ -661,8 +661,9 @@ fn short(limit: &Limit) -> String {
         .as_ref()
         .map(|key| format!(" and value of {key} (at most {})", limit.keys_max));
     format!(
-        "{max}{of} {per} and {}{}",
+        "{max}{of} {per} and {}{}{}",
         limit.scope.as_str(),
-        key.unwrap_or_default()
+        key.unwrap_or_default(),
+        text::wait(limit.wait_ms)
     )
 }

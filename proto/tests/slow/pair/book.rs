@@ -5,6 +5,7 @@ use proto::limit::ledger::NodeSession;
 use std::collections::HashMap;
 
 pub const CHARGED: &str = "charged <= max";
+pub const IN_SPAN: &str = "charged <= max in every span";
 pub const NOTHING_TWICE: &str = "spent + returned + bucket <= granted";
 pub const IN_TIME: &str = "nothing is spent after its window's end";
 pub const LIVE: &str = "what is left is not refused";
@@ -18,6 +19,8 @@ pub struct Book {
     charged: HashMap<(Key, u64), i128>,
     /// The same by session.
     spent: HashMap<(NodeSession, Key, u64), i128>,
+    /// The calls under rolling limits that were not refunded: number, time and amount.
+    calls: HashMap<Key, Vec<(u64, u64, u64)>>,
     /// The largest `max` of a window.
     max: HashMap<(Key, u64), u64>,
     /// What the ledger has granted to a session, as its verdicts said.
@@ -59,6 +62,31 @@ impl Book {
             ));
         }
         Ok(())
+    }
+
+    /// A call under a rolling limit was admitted at a moment of the ledger's time.
+    pub fn admit_in_span(
+        &mut self,
+        key: Key,
+        span_ms: u64,
+        call: (u64, u64, u64),
+    ) -> Result<(), String> {
+        let (_, now_ms, _) = call;
+        let calls = self.calls.entry(key).or_default();
+        calls.retain(|(_, at_ms, _)| at_ms + span_ms > now_ms);
+        calls.push(call);
+        let charged: u64 = calls.iter().map(|(.., amount)| amount).sum();
+        let windows = [now_ms / span_ms - 1, now_ms / span_ms];
+        let max = windows.map(|window| self.max.get(&(key, window)).copied().unwrap_or(0));
+        if charged > max[0].max(max[1]) {
+            return Err(format!("{IN_SPAN}: counter {key}: {charged} > {max:?}"));
+        }
+        Ok(())
+    }
+
+    pub fn refund_in_span(&mut self, key: Key, call: u64) {
+        let calls = self.calls.entry(key).or_default();
+        calls.retain(|(number, ..)| *number != call);
     }
 
     pub fn refund(&mut self, (session, key, window): (NodeSession, Key, u64), amount: u64) {

@@ -1,6 +1,6 @@
 //! The two halves of the lease protocol, joined by a wire that loses, repeats, delays and reorders.
 //!
-//! One seed is one history. After every event: *charged ≤ max*, *spent + returned + bucket ≤ granted*, *nothing is spent
+//! One seed is one history. After every event: *charged ≤ max*, for a rolling limit in every span, *spent + returned + bucket ≤ granted*, *nothing is spent
 //! after its window's end*. Then the wire heals, and calls of amount 1 must be admitted while charged < max, until 500 ms
 //! before the window's end. A failure names its seed: `PAIR_SEED=0x2a cargo test -p tollgate-proto --test slow pair`
 //! replays it alone.
@@ -81,6 +81,9 @@ fn every_planted_fault_of_a_holder_is_caught_by_the_invariant_that_it_breaks() {
         (Fault::PutBackAfterSend, book::NOTHING_TWICE),
         (Fault::RefundAcrossWindows, book::NOTHING_TWICE),
         (Fault::SpentPastWindow, book::IN_TIME),
+        (Fault::DatedByGrant, book::IN_SPAN),
+        (Fault::UnreportedNotCarried, book::IN_SPAN),
+        (Fault::RefundKeepsItsDate, book::IN_SPAN),
     ] {
         let caught = (0..SEEDS).find_map(|seed| history(seed, fault.into()).err());
         let broken = caught.unwrap_or_else(|| panic!("{fault:?} was not caught"));

@@ -125,11 +125,21 @@ impl World {
             hold_ms: chance.pick(&[500, 5_000]),
             ..Bounds::default()
         });
+        #[cfg(feature = "faults")]
+        {
+            ledger = ledger.with_faults(faults);
+        }
         ledger.advance(START_MS);
+        let is_rolling = seed % 4 == 3;
+        let window = if is_rolling {
+            Window::Rolling
+        } else {
+            Window::Duration
+        };
         let limits: Vec<Definition> = (0..chance.between(1, 2) as usize)
             .map(|key| Definition {
                 identity: identity_of(key),
-                window: Window::Duration(chance.pick(&[1_000, 2_000, 2_000, 4_000])),
+                window: window(chance.pick(&[1_000, 2_000, 2_000, 4_000])),
                 max: chance.pick(&[1, 7, 30, 30, 1_000]),
             })
             .collect();
@@ -140,7 +150,7 @@ impl World {
             queued: BTreeMap::new(),
             sequence: 0,
             weather: Weather::stormy(&mut chance),
-            heals_ns: chance.between(1_000, 3_000) * MS,
+            heals_ns: (chance.between(1_000, 3_000) + 3_000 * u64::from(is_rolling)) * MS,
             ends_ns: 0,
             leader: Leader::new(ledger),
             limits,
@@ -207,7 +217,7 @@ impl World {
     fn is_live(&self, window: Window) -> bool {
         let (start_ms, end_ms) = window.bounds_ms(0);
         let shortest_ns = (2_000 * MS).max(20 * self.longest_round_trip_ns());
-        (end_ms - start_ms) * MS >= shortest_ns
+        (end_ms - start_ms) * MS >= shortest_ns && window.span_ms().is_none()
     }
 
     fn longest_round_trip_ns(&self) -> u64 {
@@ -513,8 +523,12 @@ impl World {
         self.book
             .admit((session, key, window), ticket.amount(), moment)?;
         self.outcome.admitted += 1;
+        self.sequence += 1;
+        if let Some(span_ms) = self.limits[key].window.span_ms() {
+            let call = (self.sequence, moment.0, ticket.amount());
+            self.book.admit_in_span(key, span_ms, call)?;
+        }
         if self.chance.permille(250) && self.now_ns < self.heals_ns {
-            self.sequence += 1;
             let settling = Settling {
                 node,
                 run: self.nodes[node].run,
@@ -568,6 +582,7 @@ impl World {
         {
             Settled::Refunded => {
                 self.book.refund((session, key, window), amount);
+                self.book.refund_in_span(key, number);
                 self.outcome.refunded += 1;
             }
             _ => self.outcome.late_refunds += 1,

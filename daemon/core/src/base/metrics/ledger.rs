@@ -87,6 +87,7 @@ pub struct Ledger {
     registry: Arc<Registry>,
     fsync: Histogram,
     lease_wait: Histogram,
+    limit_wait: Histogram,
     leases: Words<1>,
     pushes: Words<1>,
     unreachable: Words<1>,
@@ -99,6 +100,7 @@ impl Ledger {
             registry: registry.clone(),
             fsync: Histogram::new(WAIT_BOUNDS_NS),
             lease_wait: Histogram::new(WAIT_BOUNDS_NS),
+            limit_wait: Histogram::new(super::histogram::REQUEST_BOUNDS_NS),
             leases: words(LEASES, "result"),
             pushes: words(LEASE_PUSHES, "kind"),
             unreachable: words(UNREACHABLE, "reason"),
@@ -191,9 +193,15 @@ impl Ledger {
         self.lease_wait.record(nanos(took));
     }
 
+    /// Counts a call that waited for room in a limit.
+    pub(crate) fn delayed(&self, took: Duration) {
+        self.limit_wait.record(nanos(took));
+    }
+
     pub(super) fn render(&self, name: &str, out: &mut String) {
         match name {
             RAFT_FSYNC => self.fsync.render(name, None, out),
+            LIMIT_WAIT => self.limit_wait.render(name, None, out),
             LEASE_WAIT => self.lease_wait.render(name, None, out),
             _ => {}
         }

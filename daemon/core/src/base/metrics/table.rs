@@ -134,6 +134,8 @@ metrics! {
         "Messages of the leader without a request: recall (a call waits elsewhere for quota held here), renewed (quota that was refused may be available).";
     LEASE_WAIT: Histogram "tollgate_lease_wait_seconds" []
         "Seconds that calls waited for quota, those that were then denied among them.";
+    LIMIT_WAIT: Histogram "tollgate_limit_wait_seconds" []
+        "Seconds that calls waited for room in a limit with wait, those that were then denied among them.";
     UNREACHABLE: Counter "tollgate_unreachable_total" ["reason"]
         "Charges for which quota could not be obtained: no_session (no leader since the start), no_answer, stopping, held (a node that may have the rest does not answer); allowed: admitted because of on_unreachable: allow.";
     AUDIT_QUEUE: Gauge "tollgate_audit_queue" []

@@ -46,7 +46,7 @@ pub async fn learn(
     let caller = context.caller.clone();
     let mut facts = context.facts.take().unwrap_or_default();
     match fact {
-        NeededFact::NewView => {}
+        NeededFact::NewView | NeededFact::Room(_) => {}
         NeededFact::Marks => {
             let owners = shared
                 .marks

@@ -34,7 +34,7 @@ use proto::{
     held::{Clearance, HeldCall, Inquiry, Notice, Progress, WrongState},
     http1::FieldName,
     mcp::Era,
-    policy::{Code, Denial},
+    policy::{Code, Denial, Policy},
     scan::{Body, Sender},
 };
 use std::{cell::Cell, rc::Rc};
@@ -51,7 +51,10 @@ pub fn cancel(shared: &SharedState, context: &RequestContext, session: u64, id: 
     let binding = context.caller.grant.servers.get(&context.caller.server);
     let policy = binding.and_then(|binding| binding.policy.as_ref());
     shared.waiting.cancel(session, id);
-    shared.peers.are_possible() && policy.is_some_and(|policy| policy.asks_people())
+    let may_wait = |policy: &Policy| {
+        policy.asks_people() || policy.limits.iter().any(|limit| limit.wait_ms > 0)
+    };
+    shared.peers.are_possible() && policy.is_some_and(|policy| may_wait(policy))
 }
 
 /// The rest of the way of a call that a policy holds, or that continues one.

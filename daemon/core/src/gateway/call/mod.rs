@@ -7,6 +7,7 @@ mod attempt;
 pub mod facts;
 mod hold;
 pub mod own_stream;
+mod room;
 
 use super::{
     caller::identify,
@@ -17,7 +18,7 @@ use super::{
     },
     reply::body::ResponseBody,
     request::{
-        context::RequestContext,
+        context::{NeededFact, RequestContext},
         error::{self, LocalReply},
         record::Recorder,
         scan,
@@ -121,16 +122,32 @@ async fn with_facts(
     mut next: Result<NextStep, LocalReply>,
     recorder: &mut Recorder,
 ) -> Result<NextStep, LocalReply> {
-    for _ in 0..FACTS_MAX {
-        let Ok(NextStep::Wait(MissingFact::Fact(fact))) = next else {
-            return next;
-        };
+    let shared = &worker.shared;
+    let mut waiter = room::Waiter::default();
+    let mut learnt = 0;
+    while let Ok(NextStep::Wait(MissingFact::Fact(fact))) = next {
         context.take_permit();
-        facts::learn(worker, context, *fact, body, recorder.request()).await;
-        next = begin_once(worker, context, &Request::Message(body.clone()), recorder).await;
+        let known = match *fact {
+            NeededFact::Room(room) => {
+                // The time of the wait bounds these, and each begins the facts anew.
+                learnt = 0;
+                Box::pin(waiter.wait(shared, context, *room, body, recorder)).await
+            }
+            _ if learnt == FACTS_MAX => scan::read_one(shared, context, body)
+                .and_then(|message| Err(error::MOVED.reply(message.request_id()))),
+            fact => {
+                learnt += 1;
+                facts::learn(worker, context, fact, body, recorder.request()).await;
+                Ok(())
+            }
+        };
+        next = match known {
+            Ok(()) => begin_once(worker, context, &Request::Message(body.clone()), recorder).await,
+            Err(reply) => Err(reply),
+        };
     }
-    let message = scan::read_one(&worker.shared, context, body)?;
-    Err(error::MOVED.reply(message.request_id()))
+    waiter.end(shared, context);
+    next
 }
 
 async fn begin_once(

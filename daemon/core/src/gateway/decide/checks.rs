@@ -11,7 +11,7 @@ use crate::{
     },
     gateway::{
         request::{
-            context::{NeededFact, RequestContext},
+            context::{Awaited, NeededFact, RequestContext, Room},
             error::{self, LocalReply, Rejection},
             record::Recorder,
             state::SharedState,
@@ -28,13 +28,13 @@ use futures_util::future::join_all;
 use proto::{
     admit::{Caller, PaidCall, Subject, admit, counts_in_flight, named_tasks},
     held::{HeldCall, Setting},
-    limit::{Limit, Outcome},
+    limit::{Charge, Limit, Outcome},
     mcp::{self, Era},
     policy::{Code, Denial, Hold, Policy, Target, Verdict},
     scan::Envelope,
 };
 use smallvec::SmallVec;
-use std::{borrow::Cow, sync::Arc};
+use std::{borrow::Cow, sync::Arc, time::Duration};
 
 /// Most tasks that one request may name. The ledger is asked about each.
 const TASKS_MAX: usize = 64;
@@ -218,7 +218,14 @@ impl<'a> Checks<'a> {
             admission.paid = Some(earlier.answered(unix_ms));
             charges.retain(|charge| earlier.still_owes(charge, unix_ms));
         }
-        let refused = match limiter.reserve(charges, self.context.now).await {
+        let behind = charges
+            .iter()
+            .position(|charge| charge.limit.wait_ms > 0 && self.is_behind(charge));
+        let reserved = match behind {
+            Some(index) => Err(ReserveError::behind(index)),
+            None => limiter.reserve(charges, self.context.now).await,
+        };
+        let refused = match reserved {
             Ok(reservation) => {
                 recorder.hold(reservation);
                 return Ok(Checked::Admitted(admission));
@@ -228,10 +235,56 @@ impl<'a> Checks<'a> {
         if let Some(earlier) = earlier {
             self.claims().note_question(earlier);
         }
+        if let Some((charge, awaited)) = self.awaited(&refused, charges, behind.is_some()) {
+            let room = Room {
+                key: charge.key,
+                longest: Duration::from_millis(charge.limit.wait_ms),
+                awaited,
+                denial: without_quota(refused, charges, policy, |denial| denied(denial, recorder)),
+            };
+            return Ok(Checked::Waits(MissingFact::Fact(
+                NeededFact::Room(room.into()).into(),
+            )));
+        }
         Err(without_quota(refused, charges, policy, |denial| {
             recorder.rule_message(denial);
             denied(denial, recorder)
         }))
+    }
+
+    fn waited(&self) -> Option<Duration> {
+        self.context.facts.as_ref()?.waited
+    }
+
+    /// Whether earlier calls wait for this counter. The first call of any line has waited its turn.
+    #[cold]
+    fn is_behind(&self, charge: &Charge<'_>) -> bool {
+        self.waited().is_none() && self.shared.limiter.turns.has_line(charge.key)
+    }
+
+    /// What a refused call waits for, if its limit has room soon enough. The calls of a batch would
+    /// wait one after the other, for longer than a client does.
+    #[cold]
+    fn awaited<'c>(
+        &self,
+        refused: &ReserveError,
+        charges: &'c [Charge<'c>],
+        is_behind: bool,
+    ) -> Option<(&'c Charge<'c>, Awaited)> {
+        let charge = charges
+            .get(refused.index)
+            .filter(|_| refused.code == Code::Limit)?;
+        let waited = self.waited().unwrap_or_default();
+        let left = Duration::from_millis(charge.limit.wait_ms).saturating_sub(waited);
+        if left.is_zero() || self.context.batch_index.is_some() {
+            return None;
+        }
+        let awaited = match refused.retry_after_ms.map(Duration::from_millis) {
+            _ if is_behind => Awaited::Turn,
+            None if counts_in_flight(charge) => Awaited::Fewer(charge.limit.max),
+            pause => Awaited::Time(pause.filter(|pause| *pause <= left)?),
+        };
+        Some((charge, awaited))
     }
 
     /// A message may wait for a fact only if it has a place among its grant's calls.
@@ -305,7 +358,11 @@ impl<'a> Checks<'a> {
     async fn used_up<'h>(&self, hold: &Hold<'h>, policy: &'h Policy) -> Option<Denial<'h>> {
         let charges: Vec<_> = (hold.charges.iter())
             .filter(|charge| {
-                !counts_in_flight(charge) && !charge.limit.counts_only && !charge.limit.has_key
+                let limit = charge.limit;
+                !counts_in_flight(charge)
+                    && !limit.counts_only
+                    && !limit.has_key
+                    && limit.wait_ms == 0
             })
             .cloned()
             .collect();

@@ -11,6 +11,7 @@ use crate::{
     state::peers::Lister,
 };
 use bytes::Bytes;
+use proto::limit::CounterKey;
 use proto::{
     held::Clearance,
     http1::Fields,
@@ -19,6 +20,7 @@ use proto::{
     mcp::{DefinitionKind, Era},
     time::Now,
 };
+use std::time::Duration;
 use std::{net::SocketAddr, rc::Rc, sync::Arc};
 
 /// The two addresses of a client's connection.
@@ -86,6 +88,8 @@ pub struct Facts {
     pub has_awaited_stream: bool,
     /// Each decider with its question, and its answer if it gave one.
     pub answers: Vec<(String, Bytes, Option<Answer>)>,
+    /// For how long it has waited for limits, if it is the first of a line now.
+    pub waited: Option<Duration>,
 }
 
 /// A list that the gateway has requested for one call.
@@ -103,6 +107,7 @@ impl Facts {
         has_awaited_list: false,
         has_awaited_stream: false,
         answers: Vec::new(),
+        waited: None,
     };
 }
 
@@ -120,6 +125,25 @@ pub enum NeededFact {
     Watch(Era),
     /// Of these deciders, to this question.
     Answers(Vec<String>, Bytes),
+    Room(Box<Room>),
+}
+
+/// A call waits for room in a limit.
+pub struct Room {
+    pub key: CounterKey,
+    /// The limit's `wait`.
+    pub longest: Duration,
+    pub awaited: Awaited,
+    /// The reply if the wait ends without room.
+    pub denial: super::error::LocalReply,
+}
+
+pub enum Awaited {
+    /// Earlier calls wait for the same counter.
+    Turn,
+    Time(Duration),
+    /// Fewer calls in flight than this.
+    Fewer(u64),
 }
 
 impl RequestContext {

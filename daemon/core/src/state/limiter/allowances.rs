@@ -10,10 +10,12 @@ use proto::{
     time::Now,
 };
 use std::{collections::HashSet, time::Duration};
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 /// Pause before the leader is asked again whether every voter knows allowances.
-const UPGRADE_PAUSE: Duration = Duration::from_secs(2);
+pub(super) const UPGRADE_PAUSE: Duration = Duration::from_secs(2);
+/// How long a call waits for the allowance of its window before it asks for a lease.
+const ALLOWANCE_WAIT: Duration = Duration::from_millis(250);
 /// Pause before a release is tried again.
 const RELEASE_PAUSE: Duration = Duration::from_millis(100);
 /// Longest sleep before a request, since a new leader can change the estimate of the ledger's time.
@@ -29,6 +31,27 @@ impl LimiterState {
             self.allowances_changed.notify_one();
         }
         allowance
+    }
+
+    /// Waits for the allowance of the present window, if the ledger is about to grant it. Returns
+    /// whether it has waited.
+    pub(super) async fn await_allowance(&self, subject: &Subject, now: Now) -> bool {
+        let ledger_ms = self.handle.ledger_ms(now);
+        let is_expected = || lock(&self.allowances).is_expected(subject.identity, ledger_ms);
+        if self.allowance(subject, now).is_some() || !is_expected() {
+            return false;
+        }
+        let answered = async {
+            loop {
+                let notified = self.allowances_answered.notified();
+                if !is_expected() {
+                    return;
+                }
+                notified.await;
+            }
+        };
+        let _ = timeout(ALLOWANCE_WAIT.min(self.patience() / 4), answered).await;
+        true
     }
 
     /// Runs until it is dropped.
@@ -59,6 +82,7 @@ impl LimiterState {
                 Ok((units, at)) => allowances.handle_response(&request, &units, at, now),
                 Err(_) => allowances.request_failed(now),
             }
+            self.allowances_answered.notify_waiters();
         }
         let now = (self.clock)();
         let ledger_ms = self.handle.ledger_ms(now);

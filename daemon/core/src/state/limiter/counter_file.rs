@@ -24,6 +24,8 @@ const FILE_NAME: &str = "counters.json";
 const VERSION: u32 = 1;
 /// Most counters in a file; each call reads and writes all of them.
 const COUNTERS_MAX: usize = 20_000;
+/// A rolling counter with all its dates is as long as this many others.
+const ROLLING_SIZE: usize = 16;
 /// Longest file: a counter takes less than 256 bytes.
 const FILE_BYTES_MAX: u64 = COUNTERS_MAX as u64 * 256;
 /// A write within one page is whole or absent when its process is killed.
@@ -44,6 +46,22 @@ struct Counter {
     end_ms: u64,
     used: u64,
     refunded: u64,
+    /// For a rolling limit, parts of `used` and `refunded` that stop counting before `end_ms`, each
+    /// after its time. A release that drops them only makes them count for longer.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    dates: Vec<(u64, u64, u64)>,
+}
+
+impl Counter {
+    /// When this many units will have stopped counting.
+    fn room_ms(&self, units: u64) -> u64 {
+        let mut gone = 0u64;
+        let dated = self.dates.iter().find(|(_, used, _)| {
+            gone = gone.saturating_add(*used);
+            gone >= units
+        });
+        dated.map_or(self.end_ms, |(until_ms, ..)| *until_ms)
+    }
 }
 
 /// What is used of a counter in its present window.
@@ -67,7 +85,7 @@ impl StoredCount {
         let counts = counters.0.into_iter().map(|(key, counter)| Self {
             key: CounterKey(key),
             limit: Identity(counter.limit),
-            ends_in_ms: counter.end_ms - unix_ms,
+            ends_in_ms: counter.room_ms(1) - unix_ms,
             used: counter.used,
         });
         Ok(counts.collect())
@@ -81,14 +99,20 @@ pub(super) struct Receipt {
     pub key: CounterKey,
     pub amount: u64,
     pub window: u64,
-    /// The end of that window, milliseconds since 1970.
+    /// When it stops counting, milliseconds since 1970.
     pub end_ms: u64,
 }
 
 impl Counters {
-    /// Forgets the windows that have ended.
+    /// Forgets the windows that have ended, and what has left a rolling one.
     pub(super) fn expire(&mut self, unix_ms: u64) {
         self.0.retain(|_, counter| unix_ms < counter.end_ms);
+        for counter in self.0.values_mut() {
+            for (_, used, refunded) in counter.dates.extract_if(.., |date| date.0 <= unix_ms) {
+                counter.used = counter.used.saturating_sub(used);
+                counter.refunded = counter.refunded.saturating_sub(refunded);
+            }
+        }
     }
 
     /// Takes a charge; `None`: there is nothing to count. After a refusal the counters must not be saved, because a call takes
@@ -119,16 +143,26 @@ impl Counters {
         }
         let counter = self.0.entry(key.0).or_insert(Counter {
             limit: limit.identity.0,
-            end_ms: window.bounds_ms(window.id(unix_ms)).1,
+            end_ms: window.counts_until_ms(unix_ms),
             used: 0,
             refunded: 0,
+            dates: Vec::new(),
         });
+        if limit.is_rolling() {
+            counter.end_ms = counter.end_ms.max(window.counts_until_ms(unix_ms));
+            match counter.dates.last_mut() {
+                Some((until_ms, used, _)) if *until_ms == counter.end_ms => {
+                    *used = used.saturating_add(amount)
+                }
+                _ => counter.dates.push((counter.end_ms, amount, 0)),
+            }
+        }
         counter.used = counter.used.saturating_add(amount);
         Ok(Some(Receipt {
             limit: limit.clone(),
             key,
             amount,
-            window: window.id(counter.end_ms - 1),
+            window: window.id(counter.end_ms - 1 - window.span_ms().unwrap_or(0)),
             end_ms: counter.end_ms,
         }))
     }
@@ -171,7 +205,8 @@ impl Counters {
         {
             return Err(Code::Rule);
         }
-        match self.0.len() < COUNTERS_MAX {
+        let rolling = self.0.values().filter(|counter| !counter.dates.is_empty());
+        match self.0.len() + rolling.count() * ROLLING_SIZE < COUNTERS_MAX {
             true => Ok(()),
             false => Err(Code::Overloaded),
         }
@@ -180,17 +215,28 @@ impl Counters {
     /// Refunds a charge within its window. Calls that reached the server count towards `refund_max`.
     pub(super) fn refund(&mut self, receipt: &Receipt, outcome: Outcome) -> Settled {
         let counter = self.0.get_mut(&receipt.key.0);
-        let Some(counter) = counter.filter(|counter| counter.end_ms == receipt.end_ms) else {
+        let Some(counter) = counter else {
             return Settled::Charged;
         };
-        if outcome != Outcome::Unsent {
-            let refunded = counter.refunded.saturating_add(receipt.amount);
-            if refunded > receipt.limit.refund_max {
-                return Settled::RefundBound;
-            }
-            counter.refunded = refunded;
+        let date = (counter.dates.iter_mut()).find(|(until_ms, ..)| *until_ms == receipt.end_ms);
+        if date.is_none() && counter.end_ms != receipt.end_ms {
+            return Settled::Charged;
         }
+        let counted = if outcome == Outcome::Unsent {
+            0
+        } else {
+            receipt.amount
+        };
+        let refunded = counter.refunded.saturating_add(counted);
+        if counted > 0 && refunded > receipt.limit.refund_max {
+            return Settled::RefundBound;
+        }
+        counter.refunded = refunded;
         counter.used = counter.used.saturating_sub(receipt.amount);
+        if let Some((_, used, refunded)) = date {
+            *used = used.saturating_sub(receipt.amount);
+            *refunded = refunded.saturating_add(counted);
+        }
         Settled::Refunded
     }
 }
@@ -211,7 +257,8 @@ impl Usage for Counters {
             return Some(None);
         }
         let counter = self.0.get(&key.0)?;
-        (counter.used > limit.max - amount).then(|| Some(counter.end_ms.saturating_sub(unix_ms)))
+        let missing = counter.used.saturating_sub(limit.max - amount);
+        (missing > 0).then(|| Some(counter.room_ms(missing).saturating_sub(unix_ms)))
     }
 }
 
@@ -302,6 +349,28 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_rolling_limit_admits_again_as_each_call_leaves_its_span() {
+        let limit = Arc::new(Limit {
+            kind: Kind::Rate(proto::limit::Window::Rolling(60_000)),
+            ..super::super::tests::plain(1, 2)
+        });
+        let charge = super::super::tests::charge(&limit, 1);
+        let mut counters = Counters::default();
+        let hints = [59_500, 70_000, 71_000, 119_999, 120_000, 120_001].map(|unix_ms| {
+            counters = serde_json::from_str(&serde_json::to_string(&counters).unwrap()).unwrap();
+            counters.expire(unix_ms);
+            counters
+                .take(&charge, unix_ms)
+                .err()
+                .and_then(|refused| refused.retry_after_ms)
+        });
+        assert_eq!(
+            hints,
+            [None, None, Some(49_000), Some(1), None, Some(10_999)]
+        );
+    }
+
+    #[test]
     fn counters_are_read_as_they_were_saved_when_the_file_grows_and_shrinks() {
         let directory = tempfile::tempdir().unwrap();
         for count in [1, 2, 2, 0, 1, 200, 3, 2] {
@@ -310,6 +379,7 @@ mod tests {
                 end_ms: 1,
                 used: count as u64,
                 refunded: 0,
+                dates: Vec::new(),
             };
             let saved = Counters((0..count).map(|key| (key, counter(key))).collect());
             let (file, _) = CounterFile::open(directory.path()).unwrap();

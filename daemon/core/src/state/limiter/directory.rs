@@ -127,6 +127,10 @@ impl DirectoryQuota {
         Ok(reservation)
     }
 
+    pub(super) fn in_flight(&self, key: CounterKey) -> u64 {
+        self.in_flight.of(&key.0).in_use() as u64
+    }
+
     fn has_windows(&self) -> bool {
         !lock(&self.directories).is_empty()
     }

@@ -209,6 +209,7 @@ impl Record {
         let returned_total = next()?;
         let refunded = u64::try_from(next()?).ok()?;
         let others = u64::try_from(next()?).ok()?;
+        let forgotten = u64::try_from(next()?).ok()?;
         let held = u64::try_from(next()?).ok()?;
         let size = u64::try_from(next()?).ok()?;
         let end_ns = u64::try_from(next()? << END_SHIFT).ok()?;
@@ -229,6 +230,7 @@ impl Record {
                 granted_total,
                 returned_total,
                 others,
+                forgotten,
                 refunded,
             },
         })
@@ -265,6 +267,7 @@ fn write(names: Option<&CounterLabels>, rest: &IdleState) -> Box<[u8]> {
         rest.returned_total,
         rest.refunded.into(),
         rest.others.into(),
+        rest.forgotten.into(),
         rest.held.into(),
         rest.size.into(),
         (rest.end_ns >> END_SHIFT).into(),
@@ -321,6 +324,7 @@ mod tests {
                     granted_total: total,
                     returned_total: total / 2,
                     others: 7,
+                    forgotten: 2,
                     refunded: 1 << 40,
                 };
                 let key = CounterKey(total << 3 | 1);

@@ -28,6 +28,8 @@ pub(super) struct Rest {
     max: Option<u64>,
     /// The end of the window that these figures belong to, replicated milliseconds since 1970.
     end_ms: u64,
+    /// When the counter has more room, if the ledger knows it.
+    room_ms: Option<u64>,
     /// Boot clock, nanoseconds.
     until_ns: u64,
 }
@@ -49,7 +51,7 @@ impl LimiterState {
         &self,
         charges: &[Charge<'_>],
         untaken: usize,
-        refused: ReserveError,
+        mut refused: ReserveError,
     ) -> ReserveError {
         if refused.code != Code::Limit || refused.retry_after_ms.is_none() {
             return refused;
@@ -58,27 +60,35 @@ impl LimiterState {
         let at_ms = self.handle.ledger_ms(now);
         let end_of = |charge: &Charge<'_>| match charge.limit.kind {
             Kind::Rate(window) if charge.amount > 0 && !charge.limit.counts_only => {
-                window.bounds_ms(window.id(at_ms)).1
+                window.counts_until_ms(at_ms)
             }
             Kind::Rate(_) | Kind::InFlight => 0,
         };
-        let refused_end_ms = charges.get(refused.index).map_or(0, end_of);
+        let mut refused_end_ms = match charges.get(refused.index) {
+            Some(charge) if !charge.limit.is_rolling() => end_of(charge),
+            _ => at_ms.saturating_add(refused.retry_after_ms.unwrap_or(0)),
+        };
         let mut later: Vec<(usize, &Charge<'_>)> = (charges.iter().enumerate().skip(untaken))
             .filter(|(_, charge)| end_of(charge) > refused_end_ms)
             .collect();
         later.sort_by_key(|(_, charge)| Reverse(end_of(charge)));
         for (index, charge) in later {
-            let rest = self.rest(charge.key, at_ms, end_of(charge), now).await;
+            if end_of(charge) <= refused_end_ms {
+                break;
+            }
+            let rest = self.rest(charge, at_ms, end_of(charge), now).await;
             let max = rest.max.filter(|max| *max < charge.limit.max);
             let remaining = max.unwrap_or(charge.limit.max).saturating_sub(rest.gone);
-            if remaining < charge.amount {
+            let end_ms = rest.room_ms.unwrap_or(end_of(charge));
+            if remaining < charge.amount && end_ms > refused_end_ms {
                 let denial = QuotaDenial::Limit {
                     remaining,
                     lost: rest.lost,
                     max,
-                    end_ms: end_of(charge),
+                    end_ms,
                 };
-                return ReserveError::at(index, ChargeError::of(denial, at_ms));
+                refused = ReserveError::at(index, ChargeError::of(denial, at_ms));
+                refused_end_ms = end_ms;
             }
         }
         refused
@@ -86,7 +96,8 @@ impl LimiterState {
 
     /// Reads a counter without taking anything of it: a denied call must hold no quota that others
     /// share. If the ledger does not answer, nothing counts as gone.
-    async fn rest(&self, key: CounterKey, at_ms: u64, end_ms: u64, now: Now) -> Rest {
+    async fn rest(&self, charge: &Charge<'_>, at_ms: u64, end_ms: u64, now: Now) -> Rest {
+        let key = charge.key;
         let is_valid = |rest: &Rest| now.boot_ns < rest.until_ns && rest.end_ms == end_ms;
         if let Some(known) = lock(&self.rests).get(&key).copied().filter(is_valid) {
             return known;
@@ -107,7 +118,8 @@ impl LimiterState {
         let counter = self.counters.get(&key).map(|found| found.value().clone());
         let rate = counter.as_ref().and_then(|counter| counter.as_rate());
         let view = rate.map(|rate| rate.lock().holder.view(&rate.bucket));
-        // This node may have spent more than it has reported.
+        // This node may have spent more than it has reported, but does not know what has left a span.
+        let view = view.filter(|_| !charge.limit.is_rolling());
         let charged = (view.filter(|view| view.end_ms > at_ms)).map_or(0, |view| view.charged);
         let units = |total: u128| u64::try_from(total).unwrap_or(u64::MAX);
         let lost = row.as_ref().map_or(0, |row| units(row.lost));
@@ -115,6 +127,7 @@ impl LimiterState {
         let rest = Rest {
             gone: spent.saturating_add(lost).max(charged),
             lost,
+            room_ms: row.as_ref().map(|row| row.end_ms),
             max: row.map(|row| row.max),
             end_ms,
             until_ns: now.boot_ns.saturating_add(VALID_NS),

@@ -51,7 +51,7 @@ impl LimiterMetrics {
                 Push::Recall { .. } | Push::RecallOf { .. } | Push::Lowered { .. } => {
                     ledger.pushed("recall")
                 }
-                Push::Renewed { .. } => ledger.pushed("renewed"),
+                Push::Renewed { .. } | Push::Reset { .. } => ledger.pushed("renewed"),
                 Push::Control { .. } => {}
             }
         }

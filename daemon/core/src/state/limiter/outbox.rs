@@ -19,11 +19,11 @@ const LOG: &str = "daemon::limiter::spent";
 /// Most messages in flight. While there are as many, the outbox fills and messages become larger.
 const MESSAGES_MAX: usize = 16;
 
-/// It has at most one request and one balance for each active counter.
+/// It has at most one request for each active counter, and one balance for each of its windows.
 #[derive(Debug, Default)]
 pub(super) struct Outbox {
     requests: VecDeque<PendingRequest>,
-    balances: HashMap<CounterKey, PendingBalance, foldhash::fast::RandomState>,
+    balances: HashMap<(CounterKey, u64), PendingBalance, foldhash::fast::RandomState>,
     /// A message is wanted even if it is empty, because its response has the ledger's time.
     asks_time: bool,
 }
@@ -32,7 +32,7 @@ pub(super) struct Outbox {
 struct PendingBalance {
     session: NodeSession,
     balance: Balance,
-    /// The end of its window, replicated milliseconds since 1970.
+    /// Until when its window counts, replicated milliseconds since 1970.
     end_ms: u64,
 }
 
@@ -51,9 +51,9 @@ impl Outbox {
             let pending = PendingBalance {
                 session,
                 balance,
-                end_ms: window.bounds_ms(balance.window).1,
+                end_ms: window.bounds_ms(balance.window).1 + window.span_ms().unwrap_or(0),
             };
-            self.balances.insert(balance.key, pending);
+            self.balances.insert((balance.key, balance.window), pending);
         }
     }
 

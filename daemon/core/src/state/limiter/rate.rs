@@ -1,27 +1,15 @@
 //! A counter of amounts in windows: its bucket, its holder, and the calls that wait.
 
 use super::lock;
-use cluster::handle::Handle;
-use proto::{
-    limit::{
-        Charge, CounterKey, HashKey, Kind, Limit, Scope, Settled, Window,
-        bucket::{Bucket, Ticket},
-        identity::counter_key,
-        lease::{Holder, QuotaDenial, Subject, WaitingCall},
-        ledger::{Definition, Group},
-    },
-    time::Now,
+use proto::limit::{
+    Charge, CounterKey, HashKey, Kind, Limit, Scope, Window,
+    bucket::{Bucket, Ticket},
+    identity::counter_key,
+    lease::{Holder, QuotaDenial, Subject, WaitingCall},
+    ledger::{Definition, Group},
 };
 use std::sync::{Mutex, MutexGuard};
 use tokio::sync::oneshot;
-
-/// Units admitted while the ledger was unreachable.
-#[derive(Debug)]
-pub(super) struct Outage {
-    pub window: u64,
-    pub amount: u64,
-    end_ns: u64,
-}
 
 /// What a waiting call receives.
 pub(super) type WaitResult = Result<Ticket, QuotaDenial>;
@@ -39,9 +27,6 @@ pub(super) struct Inner {
     pub holder: Holder,
     /// Waiting calls, and how to notify them.
     pub calls: Vec<(WaitingCall, oneshot::Sender<WaitResult>)>,
-    /// Units admitted without the ledger, and their window (`on_unreachable: allow`).
-    outage: u64,
-    outage_window: u64,
 }
 
 impl Rate {
@@ -51,8 +36,6 @@ impl Rate {
             inner: Mutex::new(Inner {
                 holder,
                 calls: Vec::new(),
-                outage: 0,
-                outage_window: 0,
             }),
         }
     }
@@ -63,45 +46,6 @@ impl Rate {
 
     pub(super) fn try_lock(&self) -> Option<MutexGuard<'_, Inner>> {
         self.inner.try_lock().ok()
-    }
-
-    /// Refunds units admitted without the ledger, within their window.
-    pub(super) fn refund_outage(&self, outage: Outage, now: Now) -> Settled {
-        let mut inner = self.lock();
-        if inner.outage_window != outage.window || now.boot_ns >= outage.end_ns {
-            return Settled::Charged;
-        }
-        inner.outage = inner.outage.saturating_sub(outage.amount);
-        Settled::Refunded
-    }
-
-    /// Admits units without the ledger, at most `max` in a window.
-    pub(super) fn take_outage(
-        &self,
-        amount: u64,
-        max: u64,
-        handle: &Handle,
-        now: Now,
-    ) -> Option<Outage> {
-        let mut inner = self.lock();
-        let length = inner.holder.subject().window;
-        let window = length.id(handle.ledger_ms(now));
-        if inner.outage_window != window {
-            (inner.outage_window, inner.outage) = (window, 0);
-        }
-        inner.outage = inner.outage.checked_add(amount).filter(|sum| *sum <= max)?;
-        Some(Outage {
-            window,
-            end_ns: handle.boot_ns(length.bounds_ms(window).1),
-            amount,
-        })
-    }
-}
-
-impl Inner {
-    /// Whether units were admitted without the ledger in the current window.
-    pub(super) fn is_out(&self, at_ms: u64) -> bool {
-        self.outage > 0 && self.holder.subject().window.id(at_ms) == self.outage_window
     }
 }
 
@@ -126,7 +70,7 @@ pub(super) fn subject(charge: &Charge<'_>, window: Window) -> Subject {
                 &HashKey(charge.limit.identity.0.to_le_bytes()),
                 charge.limit.identity,
                 match charge.limit.scope {
-                    Scope::Session | Scope::Grant => charge.grant,
+                    Scope::Session | Scope::Grant | Scope::Caller => charge.grant,
                     Scope::Server | Scope::All => charge.scope_value,
                 },
                 None,

@@ -1,6 +1,7 @@
 //! Gives quota back: when the leader recalls it, when a limit changes, and when the node stops.
 
 use super::{counter::Counter, lock, state::LimiterState};
+use crate::base::clock;
 use cluster::wire::Push;
 use proto::{
     limit::{CounterKey, Identity, ledger::NodeSession},
@@ -12,12 +13,14 @@ use std::{
     sync::{Arc, atomic::Ordering},
     time::Duration,
 };
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 const LOG: &str = "daemon::limiter::work";
 
 /// How often a node that stops looks whether the ledger has everything back.
 const CLOSE_PAUSE: Duration = Duration::from_millis(5);
+/// Each look reads every counter, so the pause grows by this for each one that is open.
+const COUNTER_PAUSE: Duration = Duration::from_micros(10);
 
 impl LimiterState {
     pub(super) fn pushed(self: &Arc<Self>, pushes: impl IntoIterator<Item = Push>) {
@@ -45,6 +48,16 @@ impl LimiterState {
                 }
                 Push::Renewed { key, generation } => {
                     self.update_active(key, now, |holder, _| holder.update_generation(generation));
+                }
+                Push::Reset {
+                    key,
+                    window,
+                    generation,
+                } => {
+                    lock(&self.rests).remove(&key);
+                    if let Ok(counter) = self.recalled_counter(key, None, now) {
+                        self.update(&counter, now, |holder, _| holder.reset(window, generation));
+                    }
                 }
                 Push::Control { .. } => {}
             }
@@ -106,24 +119,33 @@ impl LimiterState {
         self.send_outbox();
     }
 
-    /// Returns all quota and ends the session, which releases its allowances.
-    pub(super) async fn close(self: &Arc<Self>, now: Now) {
+    /// Returns all quota and ends the session, which releases its allowances. It gives up when the
+    /// ledger has confirmed nothing for this long.
+    pub(super) async fn close(self: &Arc<Self>, patience: Duration, now: Now) {
         self.closed.store(true, Ordering::Release);
         let Some(session) = self.session() else {
             return;
         };
         self.give_up(|_| true, now);
-        while !self.is_settled() {
-            sleep(CLOSE_PAUSE).await;
+        let (mut fewest, mut since) = (usize::MAX, clock::tokio_instant());
+        while let open @ 1.. = self.unsettled() {
+            if open < fewest {
+                (fewest, since) = (open, clock::tokio_instant());
+            } else if clock::since(since) >= patience {
+                tracing::warn!(target: LOG, counters = open, "the ledger does not answer: the leased quota of these counters is lost until their windows end");
+                return;
+            }
+            sleep(CLOSE_PAUSE + COUNTER_PAUSE * u32::try_from(open).unwrap_or(u32::MAX)).await;
             self.process_due((self.clock)());
         }
-        if let Err(error) = self.handle.close_session(session, &[]).await {
-            tracing::warn!(target: LOG, %error, "the session could not be closed: leased quota is lost until its windows end");
+        let closed = timeout(patience, self.handle.close_session(session, &[])).await;
+        if let Err(error) = closed.unwrap_or(Err(cluster::handle::Error::Unreachable)) {
+            tracing::warn!(target: LOG, %error, "the session could not be closed: its allowances are lost until their windows end");
         }
     }
 
-    /// Whether the ledger has confirmed everything. Quota that has arrived late is returned.
-    fn is_settled(&self) -> bool {
+    /// Of how many counters the ledger has yet to confirm something. Quota that has arrived late is returned.
+    fn unsettled(&self) -> usize {
         let now = (self.clock)();
         let is_open = |counter: &Counter| {
             (counter.as_rate()).is_some_and(|rate| !rate.lock().holder.is_settled(&rate.bucket))
@@ -136,6 +158,6 @@ impl LimiterState {
                 }
             });
         }
-        open.is_empty()
+        open.len()
     }
 }

@@ -3,7 +3,7 @@
 use super::{
     counter::{Counter, CounterPermit, State},
     directory::StoredCharge,
-    rate::Outage,
+    outages::Outage,
 };
 use crate::base::permit::Permit;
 use proto::{
@@ -87,12 +87,8 @@ impl Drop for PartialReservation {
                         counter.schedule_return(rate, &inner);
                     }
                 }
-                HeldCharge::Outage {
-                    counter, outage, ..
-                } => {
-                    if let State::Rate(rate) = &counter.state {
-                        rate.refund_outage(outage, self.now);
-                    }
+                HeldCharge::Outage { outage, .. } => {
+                    outage.refund(self.now.unix_ms);
                 }
                 HeldCharge::Permit(permit) => drop(permit),
                 HeldCharge::ProcessPermit(permit) => drop(permit),
@@ -169,11 +165,10 @@ impl HeldCharge {
                 outage,
             } => {
                 let (window, amount) = (outage.window, outage.amount);
-                let settled = match &counter.state {
-                    State::Rate(rate) if limit.refund_on.covers(outcome) => {
-                        rate.refund_outage(outage, now())
-                    }
-                    _ => Settled::Charged,
+                let settled = if limit.refund_on.covers(outcome) {
+                    outage.refund(now().unix_ms)
+                } else {
+                    Settled::Charged
                 };
                 (counter, window, amount, settled)
             }

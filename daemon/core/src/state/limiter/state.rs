@@ -6,6 +6,7 @@ use super::{
     latest::KnownRests,
     lock,
     metrics::LimiterMetrics,
+    outages::Outages,
     outbox::Outbox,
     rate::{self, Rate},
     timers::Timers,
@@ -14,7 +15,7 @@ use super::{
 use crate::base::permit::{Permit, PermitsBy};
 use cluster::{
     handle::{Clock, Error, Handle},
-    wire::ALLOWANCE_RULES,
+    wire::{ALLOWANCE_RULES, ROLLING_RULES},
 };
 use dashmap::{DashMap, mapref::entry::Entry};
 use proto::{
@@ -61,6 +62,11 @@ pub(super) struct LimiterState {
     pub(super) allowances: Mutex<Allowances>,
     /// There is something to do about allowances earlier than was planned.
     pub(super) allowances_changed: tokio::sync::Notify,
+    /// A request for allowances has been answered, or has failed.
+    pub(super) allowances_answered: tokio::sync::Notify,
+    pub(super) outages: Outages,
+    /// The ledger lacks the rolling limits, because its rules are too old.
+    pub(super) has_undefined: AtomicBool,
     /// Only one view is defined at a time.
     pub(super) defining: tokio::sync::Mutex<()>,
     pub(super) revision: AtomicU64,
@@ -103,6 +109,9 @@ impl LimiterState {
             session: AtomicU64::new(0),
             allowances: Mutex::default(),
             allowances_changed: tokio::sync::Notify::new(),
+            allowances_answered: tokio::sync::Notify::new(),
+            outages: Outages::default(),
+            has_undefined: AtomicBool::new(false),
             defining: tokio::sync::Mutex::default(),
             revision: AtomicU64::new(0),
             definitions: Mutex::default(),
@@ -156,7 +165,7 @@ impl LimiterState {
         let revision = self.revision.fetch_add(1, Ordering::AcqRel) + 1;
         // The first calls should find the rules known. Without them they only get shorter leases.
         let (session, _) = tokio::join!(
-            self.handle.define(revision, &definitions),
+            self.define_known(revision, &definitions),
             self.handle.applies_rules(ALLOWANCE_RULES)
         );
         let session = session?;
@@ -177,6 +186,25 @@ impl LimiterState {
             self.give_up(is_changed, now);
         }
         Ok(())
+    }
+
+    /// Defines the limits that the cluster's rules have. The calls of any others are denied, and
+    /// the rest of the view, such as a revocation, does not wait for them.
+    pub(super) async fn define_known(
+        &self,
+        revision: u64,
+        all: &[Definition],
+    ) -> Result<NodeSession, Error> {
+        let is_fixed = |definition: &Definition| definition.window.span_ms().is_none();
+        if all.iter().all(is_fixed) || self.handle.applies_rules(ROLLING_RULES).await? {
+            let session = self.handle.define(revision, all).await?;
+            self.has_undefined.store(false, Ordering::Release);
+            return Ok(session);
+        }
+        tracing::warn!(target: super::LOG, "rolling limits deny every call until all voters are upgraded");
+        self.has_undefined.store(true, Ordering::Release);
+        let fixed: Vec<Definition> = all.iter().copied().filter(is_fixed).collect();
+        self.handle.define(revision, &fixed).await
     }
 
     /// The counter of a charge, created on its first call.

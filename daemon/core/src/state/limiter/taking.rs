@@ -3,13 +3,14 @@
 use super::{
     ReserveError, Unspent,
     counter::{ChargeError, Counter, State},
+    outages::Outage,
     reservation::{HeldCharge, PartialReservation, Reservation, Terms},
     state::LimiterState,
     waiting::wait_for_quota,
 };
 use crate::base::clock;
 use proto::{
-    limit::{Charge, Kind, OnUnreachable, bucket::Ticket},
+    limit::{Charge, Kind, OnUnreachable, bucket::Ticket, ledger::ROLLING_RULES},
     policy::Code,
     time::Now,
 };
@@ -124,6 +125,25 @@ impl LimiterState {
         Err(self.latest(charges, untaken, refused).await)
     }
 
+    /// What `on_unreachable: allow` admits. A cluster that cannot count a rolling limit yet has no outage.
+    fn take_outage(&self, charge: &Charge<'_>, now: Now) -> Option<Outage> {
+        let limit = charge.limit;
+        let (Kind::Rate(window), OnUnreachable::Allow) = (limit.kind, limit.on_unreachable) else {
+            return None;
+        };
+        if limit.is_rolling() && (1..ROLLING_RULES).contains(&self.handle.known_rules()) {
+            return None;
+        }
+        let at_ms = self.handle.ledger_ms(now);
+        let id = window.id(at_ms);
+        (self.outages).take(
+            charge.key,
+            (id, window.bounds_ms(id).1),
+            (charge.amount, limit.max),
+            at_ms,
+        )
+    }
+
     /// Waits for one charge, and applies what the limit says about a call that gets no quota.
     async fn wait(
         self: &Arc<Self>,
@@ -153,9 +173,7 @@ impl LimiterState {
             self.metrics.unreachable("held");
             return Err(short);
         }
-        let outage = (limit.on_unreachable == OnUnreachable::Allow)
-            .then(|| rate.take_outage(charge.amount, limit.max, &self.handle, now));
-        let Some(outage) = outage.flatten() else {
+        let Some(outage) = self.take_outage(charge, now) else {
             self.metrics.unreachable(self.why_unreachable());
             return Err(short);
         };

@@ -1,6 +1,7 @@
 mod allowances;
 mod background;
 mod memory;
+mod rolling;
 mod share;
 mod shown;
 mod threads;
@@ -12,6 +13,7 @@ use proto::limit::{
     Identity, OnUnreachable, Outcome, RefundOn, Scale, Scope, Settled, Window, ledger::Bounds,
 };
 use std::{ops::Deref, sync::Mutex};
+use tokio::time::timeout;
 
 const MINUTE: Window = Window::Duration(60_000);
 const WAIT: Duration = Duration::from_millis(200);
@@ -139,10 +141,11 @@ pub(super) fn plain(identity: u128, max: u64) -> Limit {
         counts_only: false,
         has_key: false,
         is_read: false,
+        wait_ms: 0,
     }
 }
 
-fn charge(limit: &Arc<Limit>, amount: u64) -> Charge<'_> {
+pub(super) fn charge(limit: &Arc<Limit>, amount: u64) -> Charge<'_> {
     Charge {
         limit,
         key: CounterKey(limit.identity.0 << 64),

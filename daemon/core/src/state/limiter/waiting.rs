@@ -2,6 +2,7 @@
 
 use super::{
     counter::{ChargeError, Counter},
+    lock,
     rate::{self, Rate, WaitResult},
     state::LimiterState,
 };
@@ -32,14 +33,29 @@ pub(super) async fn wait_for_quota(
     if shared.closed.load(Ordering::Acquire) {
         return Err(ChargeError::UNREACHABLE);
     }
-    let now = (shared.clock)();
+    let mut now = (shared.clock)();
+    let begun = clock::tokio_instant();
+    let mut has_waited = false;
+    if let Kind::Rate(window) = charge.limit.kind
+        && charge.limit.takes_allowances()
+        && shared
+            .await_allowance(&rate::subject(charge, window), now)
+            .await
+    {
+        has_waited = true;
+        now = (shared.clock)();
+    }
     let latest = since + shared.patience();
     let mut waiting = match begin(shared, counter, rate, charge, (latest, now)) {
-        Ok(ticket) => return Ok(ticket),
+        Ok(ticket) => {
+            if has_waited {
+                shared.metrics.waited(clock::since(begun));
+            }
+            return Ok(ticket);
+        }
         Err(NotAdmitted::Denied(denial)) => return Err(denied(shared, charge, denial)),
         Err(NotAdmitted::Waits(waiting)) => waiting,
     };
-    let begun = clock::tokio_instant();
     let result = timeout_at(latest, &mut waiting.reply).await;
     shared.metrics.waited(clock::since(begun));
     match result {
@@ -60,7 +76,8 @@ pub(super) fn request_ahead(shared: &Arc<LimiterState>, charge: &Charge<'_>, now
         return;
     };
     let has_allowance = limit.takes_allowances()
-        && (shared.allowance(&rate::subject(charge, window), now)).is_some();
+        && ((shared.allowance(&rate::subject(charge, window), now)).is_some()
+            || lock(&shared.allowances).is_expected(limit.identity, shared.handle.ledger_ms(now)));
     // A call that is denied after all must not use up a place among the values of a key.
     if has_allowance || limit.has_key || !(1..=limit.max).contains(&charge.amount) {
         return;

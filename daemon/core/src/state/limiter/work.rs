@@ -2,12 +2,13 @@
 //! deactivates or removes counters. Every step is bounded, and no request waits for it.
 
 use super::{
+    allowances::UPGRADE_PAUSE,
     counter::{Counter, State},
     lock,
     rate::{Inner, Rate},
     state::LimiterState,
 };
-use cluster::wire::Push;
+use cluster::wire::{Push, ROLLING_RULES};
 use proto::{
     limit::{
         lease::{Effect, REPORT_TICK_NS, next_tick_ns},
@@ -146,7 +147,7 @@ impl LimiterState {
             inner.calls = Vec::new();
         }
         // At each tick the holder learns what calls have taken from the bucket, or becomes idle.
-        let tick_ns = next_tick_ns(now.boot_ns, REPORT_TICK_NS);
+        let tick_ns = next_tick_ns(now.boot_ns, inner.holder.report_tick_ns());
         let due_ns = inner.holder.due_ns(&rate.bucket).unwrap_or(tick_ns);
         self.timers.set(counter, Some(due_ns.min(tick_ns)));
         has_message
@@ -161,7 +162,7 @@ impl LimiterState {
         }
         let definitions = lock(&self.definitions).clone();
         let revision = self.revision.fetch_add(1, Ordering::AcqRel) + 1;
-        match self.handle.define(revision, &definitions).await {
+        match self.define_known(revision, &definitions).await {
             Ok(defined) => self.begin_session(defined),
             Err(error) => {
                 tracing::warn!(target: LOG, %error, session = session.0, "limits could not be defined for a new session");
@@ -169,6 +170,28 @@ impl LimiterState {
                 sleep(DEFINE_PAUSE).await;
             }
         }
+    }
+
+    /// Defines the rolling limits once the cluster's rules have them. Runs until it is dropped.
+    pub(super) async fn follow_rules(&self) {
+        while !matches!(self.handle.applies_rules(ROLLING_RULES).await, Ok(true)) {
+            sleep(UPGRADE_PAUSE).await;
+        }
+        lock(&self.allowances).ask_for_present_windows();
+        loop {
+            let defining = self.defining.lock().await;
+            if self.has_undefined.load(Ordering::Acquire) {
+                let definitions = lock(&self.definitions).clone();
+                let revision = self.revision.fetch_add(1, Ordering::AcqRel) + 1;
+                if self.define_known(revision, &definitions).await.is_err() {
+                    drop(defining);
+                    sleep(DEFINE_PAUSE).await;
+                    continue;
+                }
+            }
+            break;
+        }
+        std::future::pending().await
     }
 
     /// Switches to a session whose limits are defined.
@@ -215,7 +238,6 @@ impl LimiterState {
 
     /// Deactivates or removes a counter that nobody else uses. Returns whether it did.
     pub(super) fn deactivate(&self, counter: &Arc<Counter>, now: Now) -> bool {
-        let at_ms = self.handle.ledger_ms(now);
         let mut kept = false;
         // Two references: the table's and the caller's. While the table is locked, nobody can get another one.
         let mut may_go = |found: &Arc<Counter>| {
@@ -226,7 +248,7 @@ impl LimiterState {
                 return matches!(counter.state, State::InFlight { .. });
             };
             let inner = rate.lock();
-            if inner.is_out(at_ms) || !inner.calls.is_empty() {
+            if !inner.calls.is_empty() {
                 return false;
             }
             let past = inner.holder.is_expired(self.heard_ms());

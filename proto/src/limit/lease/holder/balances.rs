@@ -5,7 +5,7 @@ use crate::{
     faulty::planted,
     limit::{
         bucket::Bucket,
-        lease::{Balance, Effect, REPORT_TICK_NS, RESEND_NS, next_tick_ns, units},
+        lease::{Balance, Effect, RESEND_NS, next_tick_ns, units},
         ledger::NodeSession,
     },
     time::Now,
@@ -30,12 +30,22 @@ impl Holder {
         let excess_ns = is_excess.then_some(self.retry_until_ns);
         let idle_ns = (self.subject.is_read).then(|| self.idle_at_ns().max(self.retry_until_ns));
         let expiry_ns = (totals.deadline_ns < totals.end_ns).then_some(totals.deadline_ns);
-        [excess_ns, idle_ns, expiry_ns].into_iter().flatten().min()
+        let closing_ns = self.is_rolling().then(|| self.kept_until_ns());
+        [excess_ns, idle_ns, expiry_ns, closing_ns]
+            .into_iter()
+            .flatten()
+            .min()
+    }
+
+    pub(super) fn return_unused(&mut self, bucket: &Bucket, now: Now) {
+        if self.take_back(bucket) {
+            self.report_now(now);
+        }
     }
 
     /// Takes out all unspent units, first out of the bucket and then into the returned total: a
-    /// unit is never in both.
-    pub(super) fn return_unused(&mut self, bucket: &Bucket, now: Now) {
+    /// unit is never in both. Returns whether there were any.
+    pub(super) fn take_back(&mut self, bucket: &Bucket) -> bool {
         // The bucket is empty on purpose: it must not cause a request.
         bucket.set_low(0);
         let drained = if planted!(self, ReturnWithoutTaking) {
@@ -51,8 +61,8 @@ impl Holder {
             let spent = units(totals.granted.saturating_sub(totals.returned));
             totals.reported = totals.reported.min(spent);
             totals.claimed = totals.claimed.min(spent);
-            self.report_now(now);
         }
+        taken > 0
     }
 
     /// Sends the balance, if one is owed, without waiting for the next tick.
@@ -63,7 +73,7 @@ impl Holder {
 
     /// Whatever is spent from now on is reported at the next tick.
     pub(super) fn defer_report(&mut self, now: Now) {
-        self.balance_after_ns = next_tick_ns(now.boot_ns, REPORT_TICK_NS);
+        self.balance_after_ns = next_tick_ns(now.boot_ns, self.report_tick_ns());
         self.balance_pause_ns = RESEND_NS.0;
     }
 
@@ -99,10 +109,10 @@ impl Holder {
         self.balance_after_ns = if self.totals.returned > self.totals.acknowledged {
             again_ns
         } else {
-            next_tick_ns(again_ns, REPORT_TICK_NS)
+            next_tick_ns(again_ns, self.report_tick_ns())
         };
         self.balance_pause_ns = self.balance_pause_ns.saturating_mul(2).min(RESEND_NS.1);
-        let spent_total = self.claim_spent(bucket);
+        let balance = self.balance(bucket)?;
         if planted!(self, PutBackAfterSend) {
             bucket.top_up(units(
                 self.totals
@@ -110,26 +120,44 @@ impl Holder {
                     .saturating_sub(self.totals.acknowledged),
             ));
         }
-        let balance = Balance {
+        Some(Effect::SendBalance(self.session?, balance))
+    }
+
+    pub(super) fn balance(&mut self, bucket: &Bucket) -> Option<Balance> {
+        Some(Balance {
             identity: self.subject.identity,
             key: self.subject.key,
             window: self.totals.window?,
             returned_total: self.totals.returned,
-            spent_total,
-        };
-        Some(Effect::SendBalance(self.session?, balance))
+            spent_total: self.claim_spent(bucket),
+        })
     }
 
     /// What was spent, for a message to the ledger.
     pub(super) fn claim_spent(&mut self, bucket: &Bucket) -> u64 {
         let spent = units(self.spent(bucket));
-        self.totals.claimed = self.totals.claimed.max(spent);
+        bucket.note_report();
+        let totals = &mut self.totals;
+        // With a return, this figure takes the place of the ledger's.
+        if totals.returned > totals.acknowledged {
+            totals.reported = totals.reported.min(spent);
+        }
+        let spent = if totals.is_lowering {
+            totals.reported
+        } else {
+            spent
+        };
+        totals.claimed = totals.claimed.max(spent);
         spent
     }
 
     /// The ledger has recorded a balance.
     pub fn balance_recorded(&mut self, session: NodeSession, balance: &Balance) {
-        if self.session == Some(session) && self.totals.window == Some(balance.window) {
+        if self.session != Some(session) {
+            return;
+        }
+        self.closing.take_if(|closing| closing.0 == *balance);
+        if self.totals.window == Some(balance.window) {
             self.note_recorded(balance.returned_total, balance.spent_total);
         }
     }
@@ -143,6 +171,7 @@ impl Holder {
         let spent_total = spent_total.min(units(totals.granted.saturating_sub(totals.returned)));
         // A later return may have corrected what was spent.
         if returned_total == totals.returned {
+            totals.is_lowering = false;
             totals.reported = totals.reported.max(spent_total);
             totals.claimed = totals.claimed.max(spent_total);
         }

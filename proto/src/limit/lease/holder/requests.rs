@@ -47,6 +47,16 @@ impl Holder {
         if self.unanswered_since_ns.is_some() {
             return Some((self.request_after_ns, RequestReason::Reconcile));
         }
+        let next_window = self
+            .next_window_ns()
+            .map(|at_ns| (at_ns, RequestReason::NextWindow));
+        let prefetch = self.prefetch_due_ns(bucket, after_ns);
+        prefetch
+            .map(|at_ns| (at_ns, RequestReason::Prefetch))
+            .or(next_window)
+    }
+
+    fn prefetch_due_ns(&self, bucket: &Bucket, after_ns: u64) -> Option<u64> {
         if !self.demand.is_used() {
             return None;
         }
@@ -55,7 +65,7 @@ impl Holder {
         let at_ns = refill_ns.or(self.renewal_ns().filter(|_| left > 0))?;
         let at_ns = at_ns.max(after_ns).max(self.prefetch_after_ns);
         // An expired lease is not renewed: the next call causes a new request.
-        (at_ns < self.totals.deadline_ns).then_some((at_ns, RequestReason::Prefetch))
+        (at_ns < self.totals.deadline_ns).then_some(at_ns)
     }
 
     /// When a lease is renewed that ends before its window.
@@ -84,6 +94,7 @@ impl Holder {
                 return None;
             }
         }
+        self.totals.has_asked_next |= why == RequestReason::NextWindow;
         self.requests = self.requests.wrapping_add(1);
         self.unanswered_since_ns.get_or_insert(now.boot_ns);
         self.in_flight = Some(InFlightRequest {
@@ -117,6 +128,7 @@ impl Holder {
         let withheld = std::mem::take(&mut self.totals.withheld);
         match why {
             RequestReason::Reconcile => (0, 0),
+            RequestReason::NextWindow => (self.demand.next_size(ahead_max), 0),
             RequestReason::Prefetch => {
                 let left = bucket.remaining();
                 if !bucket.is_low(left) {

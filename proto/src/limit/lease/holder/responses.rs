@@ -77,6 +77,12 @@ impl Holder {
             Some(RequestReason::Call(amount)) => {
                 let breakdown = response.outcome.breakdown;
                 self.quota_exhausted(bucket, amount, &status, breakdown, request.sent_ns, now);
+                if self.is_rolling()
+                    && let Some(denied) = &mut self.denied
+                {
+                    let room_ms = status.end_ms.saturating_sub(response.at.now_ms);
+                    denied.end_by(request.sent_ns.saturating_add(room_ms.saturating_mul(MS)));
+                }
             }
             Some(RequestReason::Prefetch) if !brought => {
                 self.prefetch_after_ns = now.boot_ns.saturating_add(SCARCE_NS);
@@ -124,7 +130,7 @@ impl Holder {
         now: Now,
     ) {
         let breakdown = response.outcome.breakdown;
-        let left_ms = status.end_ms.saturating_sub(response.at.now_ms);
+        let left_ms = self.totals.end_ms.saturating_sub(response.at.now_ms);
         // A leader of earlier rules does not recall a lease when `max` is lowered.
         let is_kept = breakdown.is_some() && !self.subject.is_read;
         let lease_ms = if is_kept {
@@ -141,7 +147,12 @@ impl Holder {
         let breakdown = breakdown.unwrap_or_default();
         // A rule that reads the counter must not miss what others have spent and not yet reported.
         let unspent = if is_kept { breakdown.held } else { 0 };
-        self.totals.others = units(status.used.saturating_sub(own)).saturating_sub(unspent);
+        let used = status.used.saturating_sub(unspent.into());
+        // A response from before a reset must not bring back what that has forgotten.
+        if self.totals.forgotten == 0 || status.generation >= self.totals.generation {
+            self.totals.others = units(used.saturating_sub(own));
+            self.totals.forgotten = units(own.saturating_sub(used));
+        }
         self.update_generation(status.generation);
         self.receive(bucket, status.granted_total, now);
         self.note_recorded(status.returned_total, breakdown.spent_total);
@@ -179,6 +190,9 @@ impl Holder {
     fn enter_window(&mut self, bucket: &Bucket, window: u64, returned_total: u128) -> bool {
         if let Some(known) = self.totals.window.filter(|known| *known >= window) {
             return known == window;
+        }
+        if self.is_rolling() {
+            self.close_window(bucket);
         }
         self.totals = LeaseTotals {
             window: Some(window),
@@ -349,6 +363,15 @@ impl Holder {
         self.denied = self.denied.filter(|denied| denied.generation >= generation);
     }
 
+    /// An operator has reset the counter in this window, which has given it this generation.
+    pub fn reset(&mut self, window: u64, generation: u64) {
+        if self.totals.window == Some(window) {
+            self.totals.others = 0;
+            self.totals.forgotten = self.totals.reported;
+            self.update_generation(generation);
+        }
+    }
+
     /// The limit's definition changed: earlier refusals no longer count.
     pub fn definition_changed(&mut self) {
         self.denied = None;
@@ -363,6 +386,7 @@ impl Holder {
         self.session = Some(session);
         let window = self.totals.window.unwrap_or_default();
         self.totals = LeaseTotals::default();
+        self.closing = None;
         bucket.install(
             Span {
                 window,

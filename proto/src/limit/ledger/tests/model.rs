@@ -437,6 +437,9 @@ impl Model {
         let credit = returned.saturating_sub(Counter::of(&counter.returned, session));
         if credit > 0 {
             counter.give_back(session, returned);
+            if spent_total.is_some() {
+                counter.spent.remove(&session);
+            }
             counter.take_off(credit);
             counter.generation += 1;
         }

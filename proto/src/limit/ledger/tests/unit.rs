@@ -526,3 +526,129 @@ fn records_that_do_not_fit_are_no_ledger() {
     };
     assert!(Ledger::load(small, records).is_err());
 }
+
+fn order(
+    ledger: &mut Ledger,
+    session: NodeSession,
+    request: LeaseRequest,
+    spent_total: u64,
+) -> LeaseOutcome {
+    let batch = LeaseBatch {
+        balances: Vec::new(),
+        orders: vec![LeaseOrder {
+            request,
+            spent_total,
+        }],
+    };
+    ledger.lease_batch(session, &batch).unwrap().leases[0]
+}
+
+fn report(ledger: &mut Ledger, session: NodeSession, returned_total: u128, spent_total: u64) {
+    let balance = Balance {
+        identity: identity(0),
+        key: counter(0),
+        window: NOW,
+        returned_total,
+        spent_total,
+    };
+    let batch = LeaseBatch {
+        balances: vec![balance],
+        orders: Vec::new(),
+    };
+    assert!(ledger.lease_batch(session, &batch).unwrap().recorded[0]);
+}
+
+#[test]
+fn a_refund_that_crosses_a_refill_is_not_spent() {
+    for (rules, spent) in [(ROLLING_RULES, 0), (ALLOWANCE_RULES, 1)] {
+        let (mut ledger, session) = ledger();
+        ledger.set_rules(rules);
+        order(&mut ledger, session, request(0, 1, 1), 0);
+        let refill = LeaseRequest {
+            window_hint: NOW,
+            seen_granted: 1,
+            waiting: false,
+            ..request(0, 3, 0)
+        };
+        order(&mut ledger, session, refill, 1);
+        report(&mut ledger, session, 1, 0);
+        assert_eq!(row(&ledger, 0).spent(), spent);
+    }
+}
+
+/// Of 30 in any 10 s, a node has leased 12 and has reported 4 after 1 s and 3 more after 6 s.
+fn rolling() -> (Ledger, NodeSession) {
+    let mut ledger = Ledger::new(BOUNDS);
+    ledger.advance(START_MS);
+    let session = ledger.open_session(node(0), 1, 0, 8).unwrap();
+    let window = Window::Rolling(10_000);
+    let limit = Definition {
+        window,
+        ..definition(0, 30)
+    };
+    ledger.define(session, 1, &[limit], true).unwrap();
+    order(&mut ledger, session, request(0, 12, 12), 0);
+    for (ms, spent) in [(1_000, 4), (6_000, 7)] {
+        ledger.advance(START_MS + ms);
+        report(&mut ledger, session, 0, spent);
+    }
+    (ledger, session)
+}
+
+#[test]
+fn units_leave_the_span_by_their_dates_and_unreported_ones_last_also_after_a_snapshot() {
+    let (mut ledger, _) = rolling();
+    let used = [11_000, 11_200, 16_200, 19_999, 20_000].map(|ms| {
+        ledger.advance(START_MS + ms);
+        let loaded = Ledger::load(BOUNDS, ledger.freeze().records()).unwrap();
+        assert_eq!(loaded.hash(), ledger.hash());
+        let all = Counters {
+            most: 9,
+            ..Counters::default()
+        };
+        let listed: u128 = loaded.rows(&all).0.iter().map(|row| row.used).sum();
+        assert_eq!(listed, loaded.used(counter(0)));
+        listed
+    });
+    assert_eq!(used, [12, 8, 5, 5, 0]);
+}
+
+#[test]
+fn what_a_dead_node_has_not_closed_is_carried_as_lost_until_it_is_credited() {
+    let (mut ledger, session) = rolling();
+    ledger.expire_session(session);
+    ledger.advance(START_MS + 12_000);
+    let shown = row(&ledger, 0);
+    assert_eq!((shown.spent(), shown.lost), (3, 5));
+    assert_eq!(ledger.credit(counter(0)), Ok(5));
+    assert_eq!(ledger.used(counter(0)), 3);
+    ledger.reset(counter(0)).unwrap();
+    assert_eq!(ledger.used(counter(0)), 0);
+}
+
+#[test]
+fn a_refusal_of_a_rolling_limit_says_when_enough_has_left_the_span() {
+    let (mut ledger, session) = rolling();
+    ledger.advance(START_MS + 10_500);
+    report(&mut ledger, session, 5, 7);
+    let hints = [24, 27, 28].map(|min| {
+        let refused = order(&mut ledger, session, request(0, min, min), 0);
+        assert!(refused.verdict.is_err());
+        refused.status().unwrap().end_ms - START_MS
+    });
+    assert_eq!(hints, [11_002, 11_002, 16_012]);
+}
+
+#[test]
+fn after_a_recovery_a_rolling_limit_leases_nothing_in_the_next_window_either() {
+    let (mut ledger, _) = rolling();
+    ledger.recover_used_up(START_MS + 7_000);
+    let session = ledger.open_session(node(0), 2, 0, 8).unwrap();
+    let are_granted = [8_000, 19_000, 20_000].map(|ms| {
+        ledger.advance(START_MS + ms);
+        order(&mut ledger, session, request(0, 30, 30), 0)
+            .verdict
+            .is_ok()
+    });
+    assert_eq!(are_granted, [false, false, true]);
+}

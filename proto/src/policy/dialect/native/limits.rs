@@ -11,6 +11,8 @@ use serde::Deserialize;
 
 /// Longest counter name, bytes.
 const COUNTER_BYTES_MAX: usize = 128;
+/// Longest `wait`. Clients give a call up after a minute.
+const WAIT_MS_MAX: u64 = 50_000;
 /// Largest `keys_max`.
 const KEYS_MAX_MAX: u32 = 1_000_000;
 
@@ -24,10 +26,18 @@ pub(in crate::policy) struct LimitIn {
     /// `second`, `minute`, `hour`, `day`, `week`, `month` (UTC calendar) or a duration such as `90s`, `15m`; 1 s to
     /// 366 d. Required.
     window: Option<Spanned<String>>,
+    /// `max` holds in every span of the window's length, and not only between its borders. Not with `month`. Default:
+    /// `false`.
+    #[schemars(with = "Option<bool>")]
+    rolling: Option<Spanned<bool>>,
+    /// A call that would fit within this time is delayed instead of denied, `1s` to `50s`. Default: no wait.
+    #[schemars(with = "Option<String>")]
+    wait: Option<Spanned<Any>>,
     /// Most that is counted in one window, 0 to 10^15 (10^9 with `increment_from` or fractions). Required.
     #[schemars(with = "Option<f64>", range(min = 0))]
     max: Option<Spanned<Any>>,
-    /// Over what is counted: one MCP session, one grant, one server, or the whole gateway. Default: `grant`.
+    /// Over what is counted: one MCP session, one grant, one caller on all servers, one server, or the whole gateway.
+    /// Default: `grant`.
     scope: Option<ScopeIn>,
     /// What one call counts, more than 0, at most 6 decimals. Default: 1.
     #[schemars(with = "Option<f64>", range(min = 0.000_001))]
@@ -62,6 +72,8 @@ pub(in crate::policy) enum ScopeIn {
     Session,
     /// One grant.
     Grant,
+    /// One grant, or one person, over all servers that have the policy.
+    Caller,
     /// All callers of the server.
     Server,
     /// The whole gateway.
@@ -133,6 +145,17 @@ pub(super) fn limit(
             .map_err(|why| diagnostics.error(text.at, pointer("window"), why))
             .ok()
     });
+    let window = match read.rolling.as_ref().filter(|rolling| rolling.value) {
+        Some(rolling) => window.and_then(|window| {
+            let why = "a month has no fixed length, so it cannot roll: write `window: 30d`";
+            window.rolling().or_else(|| {
+                diagnostics.error(rolling.at, pointer("rolling"), why);
+                None
+            })
+        }),
+        None => window,
+    };
+    let wait_ms = wait_ms(&read, place, diagnostics);
     let max = read
         .max
         .as_ref()
@@ -182,7 +205,20 @@ pub(super) fn limit(
         },
         refund_on: refund_on(read.refund_on.as_deref().unwrap_or_default()),
         refund_max,
+        wait_ms,
     })
+}
+
+fn wait_ms(read: &LimitIn, place: &SourceLocation, diagnostics: &mut Diagnostics) -> Option<u64> {
+    let written = read.wait.as_ref()?;
+    if let Any::String(text) = &written.value
+        && let Ok(Window::Duration(ms @ ..=WAIT_MS_MAX)) = limit::window(text)
+    {
+        return Some(ms);
+    }
+    let message = "a call can wait from 1 to 50 seconds, since clients give up after a minute: write a time such as `5s`, or remove `wait`";
+    diagnostics.error(written.at, below(&place.pointer, "wait"), message);
+    None
 }
 
 fn has_fraction(read: &LimitIn) -> bool {
@@ -231,6 +267,7 @@ fn scope(read: Option<ScopeIn>) -> Scope {
     match read {
         Some(ScopeIn::Session) => Scope::Session,
         Some(ScopeIn::Grant) | None => Scope::Grant,
+        Some(ScopeIn::Caller) => Scope::Caller,
         Some(ScopeIn::Server) => Scope::Server,
         Some(ScopeIn::All) => Scope::All,
     }
@@ -253,7 +290,8 @@ fn in_flight(
 ) -> Option<ir::Limit> {
     let at = |value: &Option<Spanned<Any>>| value.as_ref().map(|v| v.at);
     let text = |value: &Option<Spanned<String>>| value.as_ref().map(|v| v.at);
-    let others: [(&str, Option<Pos>); 9] = [
+    let others: [(&str, Option<Pos>); 10] = [
+        ("rolling", read.rolling.as_ref().map(|own| own.at)),
         ("counter", text(&read.counter)),
         ("window", text(&read.window)),
         ("max", at(&read.max)),
@@ -273,6 +311,7 @@ fn in_flight(
             );
         }
     }
+    let wait_ms = wait_ms(&read, place, diagnostics);
     let max = read.max_in_flight?;
     if max.value == 0 || max.value > u32::MAX.into() {
         diagnostics.error(
@@ -288,6 +327,7 @@ fn in_flight(
     );
     Some(ir::Limit {
         kind: Kind::InFlight,
+        wait_ms,
         ..limit::calls(
             "_in_flight".to_owned(),
             Window::Week,

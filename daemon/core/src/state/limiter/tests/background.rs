@@ -202,7 +202,7 @@ fn a_goodbye_that_nobody_answers_is_bounded() {
         admit(&node, charge(&limit, 1), START).await.unwrap();
         node.memory().set_mode(LedgerMode::Silent);
         let began = clock::instant();
-        node.close_within(WAIT, START).await;
+        node.shared.close(WAIT, START).await;
         assert!(clock::since(began) < 20 * WAIT);
     });
 }

@@ -79,7 +79,10 @@ impl Model {
         }
         let max = in_force.min(*self.sessions[&session].words.get(&identity)?);
         let start_ms = window * length_ms(identity);
-        if window != now_ms / length_ms(identity) + 1
+        let mut counters = self.counters.values();
+        let is_untouched = counters.all(|own| own.identity != identity || own.window != window);
+        let begun = now_ms / length_ms(identity);
+        if !(window == begun + 1 || window == begun && is_untouched)
             || start_ms > now_ms + ALLOWANCE_LEAD_MS_MAX
             || self.is_unknown(identity, window - 1)
             || self.allowances.len() >= BOUNDS.counters_max
@@ -181,6 +184,7 @@ impl Model {
         let before = Counter::of(&counter.returned, session);
         if balance.returned_total > before {
             counter.give_back(session, balance.returned_total);
+            counter.spent.remove(&session);
             counter.take_off(balance.returned_total - before);
             counter.generation += 1;
         }

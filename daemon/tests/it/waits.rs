@@ -1,0 +1,170 @@
+//! Rolling limits, calls that wait for a limit, and limits of a caller (docs/src/limits.md).
+
+use rustix::process::Signal;
+use serde_json::{Value, json};
+use std::time::Duration;
+use support::{calls::config, operator::done, *};
+use test_server::Running;
+
+/// A gateway whose servers `s` and `t` have this limit on `echo` and on `slow`, and two grants.
+fn gate_with(limit: &Value) -> (Gate, Running, [Token; 2]) {
+    let (server, tokens) = (upstream(), [new_token(), new_token()]);
+    let servers = json!({ "s": { "url": server.url() }, "t": { "url": server.url() } });
+    let tools = json!({ "echo": { "limits": [limit] }, "slow": { "limits": [limit] } });
+    let gate = Gate::start(&config(&servers, &tools, &[&tokens[0], &tokens[1]]));
+    (gate, server, tokens)
+}
+
+fn rolling(max: u64, window: &str, wait: Option<&str>) -> Value {
+    let mut limit = json!({ "counter": "c", "window": window, "max": max, "rolling": true });
+    if let Some(wait) = wait {
+        limit["wait"] = wait.into();
+    }
+    limit
+}
+
+#[test]
+fn a_rolling_limit_is_shown_over_its_span_and_can_be_reset() {
+    let _simulation = Simulation::start();
+    let (gate, _server, [token, _]) = gate_with(&rolling(3, "minute", None));
+    let call = || gate.client("s", &token).call("echo", json!({}));
+    let admitted = || (0..9).take_while(|_| call().denial().is_none()).count();
+    assert_eq!(admitted(), 3);
+    for _ in 0..2 {
+        pause(Duration::from_secs(25));
+        assert!(
+            call()
+                .text()
+                .contains("Limit of 3 per rolling minute reached")
+        );
+        let shown = setups::quota::shown(&gate, "g0");
+        let counter = &shown["counters"][0];
+        assert_eq!(
+            [&counter["used"], &counter["window"]],
+            ["3", "rolling minute"]
+        );
+    }
+    done(&gate, &["limits", "reset", "g0"]);
+    assert_eq!(admitted(), 3);
+    pause(Duration::from_secs(64));
+    assert_eq!(admitted(), 3);
+}
+
+#[test]
+fn an_agent_at_the_rate_of_its_limit_is_delayed_and_never_denied() {
+    for is_rolling in [true, false] {
+        let _simulation = Simulation::start();
+        let limit = json!({ "counter": "c", "window": "4s", "max": 4, "rolling": is_rolling, "wait": "5s" });
+        let (gate, _server, [token, _]) = gate_with(&limit);
+        for _ in 0..20 {
+            assert_eq!(
+                gate.client("s", &token).call("echo", json!({})).denial(),
+                None
+            );
+        }
+        let waited = gate.audit(3, |line| line["waited_us"].as_u64() > Some(0));
+        assert_eq!(waited[0]["decision"], "allow");
+        assert!(gate.metrics().contains("tollgate_limit_wait_seconds_count"));
+    }
+}
+
+#[test]
+fn a_call_that_would_not_fit_in_time_is_denied_without_a_wait() {
+    let (gate, _server, [token, _]) = gate_with(&rolling(1, "hour", Some("50s")));
+    let denials = [(); 2].map(|()| gate.client("s", &token).call("echo", json!({})).denial());
+    assert_eq!(denials, [None, Some("limit".into())]);
+    assert!(gate.audit(1, |line| line["code"] == "limit")[0]["waited_us"].is_null());
+}
+
+#[test]
+fn eight_calls_all_run_two_at_a_time() {
+    let _simulation = Simulation::beside_processes();
+    let (gate, server, [token, _]) = gate_with(&json!({ "max_in_flight": 2, "wait": "50s" }));
+    let client = gate.client("s", &token);
+    let calls = [(); 8].map(|()| client.begin_call("slow", json!({ "ms": 1_000 })));
+    let replies = skipping(|| calls.map(|call| call.reply().denial()));
+    assert_eq!(replies, [const { None }; 8]);
+    assert_eq!(server.recorder().count("slow"), 8);
+    let lines = gate.audit(8, |line| line["tool"] == "slow");
+    let mut waits: Vec<u64> = (lines.iter())
+        .map(|line| line["waited_us"].as_u64().unwrap_or(0))
+        .collect();
+    waits.sort_unstable();
+    let rounds = waits.iter().zip([0, 0, 1, 1, 2, 2, 3, 3]);
+    assert!(
+        rounds
+            .into_iter()
+            .all(|(wait, round)| *wait >= round * 500_000),
+        "{waits:?}"
+    );
+}
+
+#[test]
+fn no_call_runs_after_its_client_has_left_its_grant_was_stopped_or_a_drain_has_begun() {
+    let (gate, server, tokens) =
+        gate_with(&json!({ "max_in_flight": 1, "wait": "50s", "scope": "server" }));
+    let begin = |token| {
+        gate.client("s", token)
+            .begin_call("slow", json!({ "ms": 3_600_000 }))
+    };
+    let _running = begin(&tokens[0]);
+    eventually("it runs", || server.recorder().count("slow") == 1);
+    let [left, stopped, drained] = [1, 1, 0].map(|at| begin(&tokens[at]));
+    gate.client("s", &tokens[0]).call("echo", json!({}));
+    drop(left);
+    gate.audit(1, |line| line["tool"] == "slow" && line["grant"] == "g1");
+    done(&gate, &["stop", "grant", "g1", "--reason", "Drill"]);
+    assert_eq!(stopped.reply().denial().as_deref(), Some("stopped"));
+    gate.signal(Signal::TERM);
+    assert_eq!(drained.reply().denial().as_deref(), Some("limit"));
+    assert_eq!(server.recorder().count("slow"), 1);
+}
+
+#[test]
+fn a_caller_has_one_counter_over_all_servers() {
+    let limit = json!({ "counter": "c", "window": "366d", "max": 2, "scope": "caller" });
+    let (gate, _server, tokens) = gate_with(&limit);
+    let passes = |(at, to): (usize, &str)| {
+        gate.client(to, &tokens[at])
+            .call("echo", json!({}))
+            .denial()
+            .is_none()
+    };
+    let calls = [(0, "s"), (0, "t"), (0, "s"), (0, "t"), (1, "t")];
+    assert_eq!(calls.map(passes), [true, true, false, false, true]);
+    done(&gate, &["limits", "reset", "g0"]);
+    eventually("the reset applies", || passes((0, "t")));
+}
+
+#[test]
+fn a_condition_counts_from_a_reset() {
+    let (server, token) = (upstream(), new_token());
+    let over = json!({ "path": "state.echo.c", "op": "gte", "value": 2 });
+    let tools = json!({
+        "echo": { "limits": [{ "counter": "c", "window": "366d", "max": 1_000 }] },
+        "list_customers": { "deny_if": [{ "conditions": [over] }] },
+    });
+    let gate = Gate::start(&config(
+        &json!({ "s": { "url": server.url() } }),
+        &tools,
+        &[&token],
+    ));
+    let passes = |tool| {
+        gate.client("s", &token)
+            .call(tool, json!({}))
+            .denial()
+            .is_none()
+    };
+    assert_eq!(
+        ["echo", "echo", "list_customers"].map(passes),
+        [true, true, false]
+    );
+    done(&gate, &["limits", "reset", "g0"]);
+    eventually("the condition has the new count", || {
+        passes("list_customers")
+    });
+    assert_eq!(
+        ["echo", "list_customers", "echo", "list_customers"].map(passes),
+        [true, true, true, false]
+    );
+}

@@ -1,0 +1,251 @@
+//! What a rolling limit has beyond a fixed one: dates, and the carry.
+//!
+//! Its counter stays in the table for a second window, beside that window's own. What it has used
+//! is then deducted there too, as the *carry*, less the units whose date has left the span. A
+//! unit is dated by the report that shows it as spent, which cannot precede its call. All others
+//! have the date of their window's end, after which no node spends them.
+
+use super::{
+    Ledger, USED_UP,
+    counter::{Counter, HolderTotals},
+    deductions::Deductions,
+    table::EntryIndex,
+};
+use crate::{
+    digest::Digest,
+    faulty::planted,
+    limit::{CounterKey, Window},
+};
+use serde::{Deserialize, Serialize};
+use std::borrow::Cow;
+
+/// For this long after a window, its nodes are expected to return what they have not spent.
+const CLOSING_MS: u64 = 2_000;
+
+/// When the units of one window stop counting.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Dates {
+    span_ms: u64,
+    /// The end of the window.
+    pub(super) end_ms: u64,
+    /// Until when units count, and how many they are. The earliest are first.
+    units: Vec<(u64, u64)>,
+}
+
+/// The part of the last window that still counts.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Carry {
+    pub(super) used: u64,
+    /// The part of `used` that nodes are about to report or return.
+    pub(super) held: u64,
+    /// The part that they have failed to.
+    pub(super) lost: u64,
+}
+
+/// The entries of one key in the table of counters.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Places {
+    pub(super) present: Option<EntryIndex>,
+    pub(super) last: Option<EntryIndex>,
+}
+
+impl Dates {
+    /// `None` for a fixed window.
+    pub(super) fn of(window: Window, id: u64) -> Option<Self> {
+        Some(Self {
+            span_ms: window.span_ms()?,
+            end_ms: window.bounds_ms(id).1,
+            units: Vec::new(),
+        })
+    }
+
+    /// When the last of the window's units stop counting.
+    pub(super) fn until_ms(&self) -> u64 {
+        self.end_ms.saturating_add(self.span_ms)
+    }
+
+    /// Notes that a node's spent units have changed from one number to another.
+    pub(super) fn update(&mut self, before: u64, after: u64, now_ms: u64) {
+        // Which units were refunded is not known. Taking the oldest can only make the rest count longer.
+        let mut refunded = before.saturating_sub(after);
+        self.units.retain_mut(|(_, units)| {
+            let part = refunded.min(*units);
+            refunded -= part;
+            *units -= part;
+            *units > 0
+        });
+        if after <= before || now_ms >= self.end_ms {
+            return;
+        }
+        let until_ms = Window::Rolling(self.span_ms).counts_until_ms(now_ms);
+        match self.units.last_mut() {
+            Some((newest_ms, units)) if *newest_ms >= until_ms => {
+                *units = units.saturating_add(after - before);
+            }
+            _ => self.units.push((until_ms, after - before)),
+        }
+    }
+
+    pub(super) fn clear(&mut self) {
+        self.units.clear();
+    }
+
+    /// The units that no longer count at this time.
+    fn gone_by(&self, at_ms: u64) -> u64 {
+        let gone = self.units.iter().filter(|(until_ms, _)| *until_ms <= at_ms);
+        gone.fold(0, |sum, (_, units)| sum.saturating_add(*units))
+    }
+
+    pub(super) fn digest(&self, digest: Digest) -> Digest {
+        let digest = digest.word(self.span_ms).word(self.end_ms);
+        (self.units.iter()).fold(digest, |digest, (until_ms, units)| {
+            digest.word(*until_ms).word(*units)
+        })
+    }
+}
+
+/// The key under which a counter is stored, and the reverse. The windows of a rolling limit
+/// alternate between two keys.
+pub(super) fn stored_key(key: CounterKey, counter: &Counter) -> CounterKey {
+    if counter.dates().is_some() && counter.window % 2 == 1 {
+        twin(key)
+    } else {
+        key
+    }
+}
+
+fn twin(key: CounterKey) -> CounterKey {
+    CounterKey(key.0 ^ 1 << 100)
+}
+
+impl Ledger {
+    pub(super) fn places(&self, key: CounterKey) -> Places {
+        let mut places = Places::default();
+        for stored in [key, twin(key)] {
+            let Some(place) = self.counters.find(stored) else {
+                continue;
+            };
+            match self.counters.at(place).0.dates() {
+                Some(dates) if dates.end_ms <= self.now_ms => places.last = Some(place),
+                Some(_) => places.present = Some(place),
+                None if stored == key => {
+                    places.present = Some(place);
+                    break;
+                }
+                None => {}
+            }
+        }
+        places
+    }
+
+    pub(super) fn counter_at(&self, place: Option<EntryIndex>) -> Option<&Counter> {
+        Some(self.counters.at(place?).0)
+    }
+
+    pub(super) fn carry(&self, last: &Counter) -> Carry {
+        let mut carry = self.deductions().carry(last);
+        if planted!(self, UnreportedNotCarried) {
+            carry.used = carry.used.saturating_sub(carry.held + carry.lost);
+        }
+        carry
+    }
+
+    /// A counter as operators and recalls see it, with the time at which it has more room.
+    pub(super) fn shown(&self, key: CounterKey) -> Option<(Cow<'_, Counter>, u64)> {
+        let Places { present, last } = self.places(key);
+        match present.map(|place| self.counters.at(place)) {
+            Some((fixed, end_ms)) if fixed.dates().is_none() => {
+                Some((Cow::Borrowed(fixed), end_ms))
+            }
+            present => {
+                let present = present.map(|(counter, _)| counter);
+                self.deductions().last_span(present, self.counter_at(last))
+            }
+        }
+    }
+}
+
+impl Deductions<'_> {
+    fn carry(self, last: &Counter) -> Carry {
+        // A window that counted as used up has leased nothing.
+        let Some(dates) = last.dates().filter(|_| last.used <= USED_UP / 2) else {
+            return Carry::default();
+        };
+        let mut carry = Carry {
+            used: last.used.saturating_sub(dates.gone_by(self.now_ms)),
+            ..Carry::default()
+        };
+        for row in last.rows() {
+            let (held, lost) = self.unreported(row, dates);
+            carry.held = carry.held.saturating_add(held);
+            carry.lost = carry.lost.saturating_add(lost);
+        }
+        carry
+    }
+
+    /// What a node has neither reported nor returned of the last window: as held, and as lost.
+    fn unreported(self, row: &HolderTotals, dates: &Dates) -> (u64, u64) {
+        let lost = row.lost.saturating_add(row.lost_with(self.nodes));
+        let rest = row.out.saturating_sub(row.spent);
+        if !self.nodes.is_live(row.session) {
+            (0, lost)
+        } else if self.now_ms < dates.end_ms.saturating_add(CLOSING_MS) {
+            (rest, lost)
+        } else {
+            (0, lost.saturating_add(rest))
+        }
+    }
+
+    /// When this many units will have left the span, if the dates tell.
+    pub(super) fn room_ms(
+        self,
+        present: Option<&Counter>,
+        last: Option<&Counter>,
+        units: u64,
+    ) -> Option<u64> {
+        let carry = last.map(|last| self.carry(last)).unwrap_or_default();
+        let carried = carry.used.saturating_sub(carry.held);
+        let (dates, gone, missing) = if carried >= units {
+            let dates = last?.dates()?;
+            (dates, dates.gone_by(self.now_ms), units)
+        } else {
+            (present?.dates()?, 0, units - carried)
+        };
+        let mut times = dates.units.iter().map(|(until_ms, _)| *until_ms);
+        let dated = times.find(|at_ms| dates.gone_by(*at_ms) >= gone.saturating_add(missing));
+        dated.or((carried >= units).then(|| dates.until_ms()))
+    }
+
+    /// One counter that has both windows of a rolling limit, and when its next unit leaves the span.
+    pub(super) fn last_span<'c>(
+        self,
+        present: Option<&Counter>,
+        last: Option<&Counter>,
+    ) -> Option<(Cow<'c, Counter>, u64)> {
+        let span_ms = present.or(last)?.dates()?.span_ms;
+        let carry = last.map(|last| self.carry(last)).unwrap_or_default();
+        let mut whole = match (present, last) {
+            (Some(present), _) => present.clone(),
+            (None, Some(last)) if carry.used > 0 => {
+                Counter::new(last.identity(), last.window.saturating_add(1), 0)
+            }
+            (None, _) => return None,
+        };
+        whole.used = self.stored(&whole).saturating_add(carry.used);
+        if let Some((last, dates)) = last.and_then(|last| Some((last, last.dates()?))) {
+            whole.generation = whole.generation.saturating_add(last.generation);
+            for row in last.rows() {
+                let (_, lost) = self.unreported(row, dates);
+                if lost > 0 {
+                    let known = whole.row(row.node).copied();
+                    let known = known.unwrap_or(HolderTotals::new(row.node, row.session));
+                    let lost = known.lost.saturating_add(lost);
+                    whole.put(HolderTotals { lost, ..known });
+                }
+            }
+        }
+        let unreported_ms = Window::Rolling(span_ms).counts_until_ms(self.now_ms);
+        let room_ms = self.room_ms(present, last, 1).unwrap_or(unreported_ms);
+        Some((Cow::Owned(whole), room_ms))
+    }
+}
