@@ -15,8 +15,8 @@ use proto::{
         CounterKey, Identity, Window,
         lease::{LeaseRequest, LeaseReturn, SpentReport},
         ledger::{
-            Balance, Breakdown, Definition, Group, LeaseBatch, LeaseBatchReply, LeaseOrder,
-            LeaseOutcome, LeaseStatus, LimitWindow, Loss, NodeSession, Refusal,
+            Balance, Bounds, Breakdown, Definition, Group, LeaseBatch, LeaseBatchReply, LeaseOrder,
+            LeaseOutcome, LeaseStatus, Ledger, LimitWindow, Loss, NodeSession, Record, Refusal,
         },
     },
     location::{Locate, LocationKey},
@@ -673,6 +673,29 @@ fn changes_of_marks() -> [marks::Change; 3] {
 }
 
 /// Encoded samples by name, starting with the version.
+/// The records of a snapshot whose rolling counter has a date.
+fn records_of_rules_8() -> Vec<Record> {
+    let mut ledger = Ledger::new(Bounds::default());
+    ledger.advance(AT.now_ms);
+    let session = ledger.open_session(NodeId(1), 1, 0, 8).expect("room");
+    let limit = Definition {
+        identity: IDENTITY,
+        window: Window::Rolling(60_000),
+        max: 900,
+    };
+    ledger.define(session, 1, &[limit], true).expect("room");
+    let mut batch = lease_batch();
+    batch.orders[0].request = LeaseRequest {
+        window_hint: u64::MAX,
+        min: 60,
+        ..lease_request()
+    };
+    ledger.lease_batch(session, &batch).expect("a lease");
+    batch.orders.clear();
+    ledger.lease_batch(session, &batch).expect("a report");
+    ledger.freeze().records().collect()
+}
+
 pub(super) fn samples() -> Vec<(String, Vec<u8>)> {
     let mut all = Vec::new();
     let mut add = |name: String, put: &dyn Fn(&mut BytesMut) -> Result<(), CodecError>| {
@@ -781,6 +804,8 @@ pub(super) fn samples() -> Vec<(String, Vec<u8>)> {
         let bytes = encode_batch(&batch).expect("it is small");
         all.push((name.to_owned(), bytes));
     }
+    let records = bincode::serde::encode_to_vec(records_of_rules_8(), CONFIG);
+    all.push(("records of rules 8".to_owned(), records.expect("encoded")));
     all
 }
 
@@ -812,6 +837,11 @@ fn what_version_1_wrote_is_read() {
         let read = match name.split(' ').next() {
             Some("raft" | "extra") => take_peer(&frame).is_ok(),
             Some("request") => take_request(&frame).is_ok(),
+            Some("records") => bincode::serde::borrow_decode_from_slice(&frame, CONFIG).is_ok_and(
+                |(records, _): (Vec<Record>, _)| {
+                    Ledger::load(Bounds::default(), records).is_ok_and(|own| own.used(KEY) > 0)
+                },
+            ),
             Some("answer") => take_response(&frame).is_ok(),
             _ => decode_batch(&frame).is_ok_and(|batch| match batch.rules_version {
                 1 => batch.commands == commands(),

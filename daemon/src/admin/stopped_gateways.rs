@@ -33,7 +33,7 @@ pub(crate) fn note(configuration: &Path) {
     if let Some(directory) = directory().filter(|own| make_private(own).is_ok())
         && let Ok(file) = std::path::absolute(configuration)
     {
-        let _ = symlink(&file, &directory.join(fingerprint(&file.to_string_lossy())));
+        let _ = symlink(&file, directory.join(fingerprint(&file.to_string_lossy())));
     }
 }
 

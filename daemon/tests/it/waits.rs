@@ -138,17 +138,20 @@ fn a_caller_has_one_counter_over_all_servers() {
 
 #[test]
 fn a_condition_counts_from_a_reset() {
+    let _simulation = Simulation::start();
     let (server, token) = (upstream(), new_token());
-    let over = json!({ "path": "state.echo.c", "op": "gte", "value": 2 });
+    let own = json!({ "path": "state.echo.c", "op": "lte", "value": 1_000 });
+    let other = json!({ "path": "state.echo.c", "op": "lt", "value": 2 });
+    let state = json!({ "counter": "c", "window": "day" });
     let tools = json!({
-        "echo": { "limits": [{ "counter": "c", "window": "366d", "max": 1_000 }] },
-        "list_customers": { "deny_if": [{ "conditions": [over] }] },
+        "echo": { "rules": [{ "name": "count", "conditions": [own], "state": state }] },
+        "list_customers": { "rules": [{ "name": "few", "conditions": [other] }] },
     });
-    let gate = Gate::start(&config(
-        &json!({ "s": { "url": server.url() } }),
-        &tools,
-        &[&token],
-    ));
+    let policy = inline(
+        "p",
+        &json!({ "version": "1", "default": "allow", "tools": tools }),
+    );
+    let gate = Gate::before(&server, &policy, &[("g0", &token, "p")], "");
     let passes = |tool| {
         gate.client("s", &token)
             .call(tool, json!({}))
@@ -159,7 +162,7 @@ fn a_condition_counts_from_a_reset() {
         ["echo", "echo", "list_customers"].map(passes),
         [true, true, false]
     );
-    done(&gate, &["limits", "reset", "g0"]);
+    done(&gate, &["limits", "reset", "echo/c"]);
     eventually("the condition has the new count", || {
         passes("list_customers")
     });

@@ -12,7 +12,20 @@ import urllib.request
 from contextlib import suppress
 from pathlib import Path
 
-from harness import ROOT, TESTS, Json, Stage, allowing, ask, eventually, free_port, happens, run, runner, tool
+from harness import (
+    ROOT,
+    TESTS,
+    Json,
+    Stage,
+    allowing,
+    ask,
+    eventually,
+    free_port,
+    happens,
+    run,
+    runner,
+    tool,
+)
 
 KINDS = dict(re.findall(r'"(\w+)", \w+, "(Tollgate\w+)"', (ROOT / "proto/src/admin/troubles.rs").read_text()))
 FAKETIME = str(next(Path("/usr/lib").glob("*/faketime/libfaketimeMT.so.1")))

@@ -234,7 +234,7 @@ fn drive_all(
                 ends_ms: starts_ms + window_ms * u64::from(spans),
                 guard_ms,
             };
-            wait(plan, &window, args, progress).await;
+            wait(plan, &window, count, progress).await;
             if plan.interrupted.load(Relaxed) {
                 break;
             }
@@ -251,13 +251,13 @@ fn drive_all(
 }
 
 /// Until the guard after the window's border is over.
-async fn wait(plan: &Plan, window: &Window, args: &Args, progress: &watch::Sender<Progress>) {
+async fn wait(plan: &Plan, window: &Window, of: u32, progress: &watch::Sender<Progress>) {
     let until = window.starts_ms + window.guard_ms;
     while unix_ms() < until && !plan.interrupted.load(Relaxed) {
         let left = until.saturating_sub(unix_ms());
         progress.send_replace(Progress {
             phase: Phase::Waiting,
-            name: format!("window {} of {}", window.number + 1, args.windows),
+            name: format!("window {} of {of}", window.number + 1),
             note: Some(format!(
                 "for {} UTC, when a whole window begins (in {} s)",
                 format::time_of_day(window.starts_ms),

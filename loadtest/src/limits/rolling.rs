@@ -41,7 +41,7 @@ pub(super) fn overall(keys: &[LimitKey], max: u64, admitted: u64, spans: u32) ->
     };
     let allowed = max * u64::from(spans) * keys.len() as u64;
     let method = format!(
-        "Calls were sent without a pause for {spans} spans, and {admitted} of {allowed} were admitted."
+        "Calls were sent without a pause for {spans} spans, and {admitted} were admitted, where the limit allows {allowed}."
     );
     (verdict, format!("{finding} {method}"))
 }

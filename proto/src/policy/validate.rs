@@ -6,7 +6,7 @@ use super::{
 };
 use crate::{
     doc::{Pos, Problem},
-    limit::{Kind, Scale, Window},
+    limit::{Kind, Scale},
     names::{Glob, fold},
 };
 use std::{
@@ -100,7 +100,6 @@ fn size(policy: &Policy) -> Option<Problem> {
 pub(super) fn of_parts(policy: &Policy) -> Vec<Problem> {
     let mut problems = Vec::new();
     equal_identities(policy, &mut problems);
-    rolling_counters(policy, &mut problems);
     for condition in policy.steps().flat_map(|(_, step)| step.what.conditions()) {
         check_counter(condition, &mut problems);
     }
@@ -131,26 +130,6 @@ fn check_counter(condition: &Condition, problems: &mut Vec<Problem>) {
             condition.place.pointer.as_str(),
             "a counter is a number: compare it with lt, lte, gt, gte, eq, neq, in or not_in",
         )),
-    }
-}
-
-/// A node knows what has left a rolling window only when it asks for quota, and a condition does not ask.
-fn rolling_counters(policy: &Policy, problems: &mut Vec<Problem>) {
-    let rolling: HashSet<(Option<&str>, &str)> = (policy.steps())
-        .filter_map(|(tool, step)| Some((tool, step.what.limit()?)))
-        .filter(|(_, limit)| matches!(limit.kind, Kind::Rate(Window::Rolling(_))))
-        .map(|(tool, limit)| (tool, limit.counter.as_str()))
-        .collect();
-    for condition in policy.steps().flat_map(|(_, step)| step.what.conditions()) {
-        if let Subject::Counter { tool, counter } = &condition.subject
-            && rolling.contains(&(tool.as_deref(), counter.as_str()))
-        {
-            problems.push(Problem::error(
-                condition.place.at,
-                condition.place.pointer.as_str(),
-                "a condition cannot read a rolling counter: add a limit without `rolling`, under another name, and read that",
-            ));
-        }
     }
 }
 

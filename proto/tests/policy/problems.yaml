@@ -234,6 +234,7 @@
       b: {limits: [{counter: c, window: minute, max: 1, key: args.id}, {counter: d, window: minute, max: 9}]}
   told:
     - 'Warning 4:16 /tools/a/limits/0 each value of `key` has `max` of its own, up to 1000 values: add a limit without `key` for all of them together'
+    - 'Note 5:16 /tools/b/limits/0 `a` has a counter `c` too, but each tool counts by itself…'
 
 - case: in flight is counted per node
   document: '{"version":"1","default":"deny","tools":{"a":{"limits":[{"max_in_flight":3}]}}}'

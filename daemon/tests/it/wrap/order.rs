@@ -40,6 +40,17 @@ fn a_call_that_sets_a_mark_is_not_overtaken() {
 }
 
 #[test]
+fn a_call_that_waits_for_a_limit_is_overtaken() {
+    let limit =
+        json!({ "counter": "c", "window": "45s", "max": 1, "rolling": true, "wait": "50s" });
+    let home = Home::with(&json!({ "echo": { "limits": [limit] }, "list_customers": {} }));
+    let mut wrap = home.wrap(&demo()).initialized();
+    assert_eq!(support::piped::denial(&wrap.echo()), None);
+    pipeline(&mut wrap, &["echo", "list_customers"]);
+    assert_eq!(wrap.receive()["id"], 1);
+}
+
+#[test]
 fn a_call_that_waits_for_a_person_is_overtaken() {
     let home = Home::with(&json!({ "held": { "approve": [{ "message": "Sure?" }] }, "echo": {} }));
     let mut wrap = home.wrap(&demo()).initialized();

@@ -127,19 +127,17 @@ async fn with_facts(
     let mut learnt = 0;
     while let Ok(NextStep::Wait(MissingFact::Fact(fact))) = next {
         context.take_permit();
-        let known = match *fact {
-            NeededFact::Room(room) => {
-                // The time of the wait bounds these, and each begins the facts anew.
-                learnt = 0;
-                Box::pin(waiter.wait(shared, context, *room, body, recorder)).await
-            }
-            _ if learnt == FACTS_MAX => scan::read_one(shared, context, body)
-                .and_then(|message| Err(error::MOVED.reply(message.request_id()))),
-            fact => {
-                learnt += 1;
-                facts::learn(worker, context, fact, body, recorder.request()).await;
-                Ok(())
-            }
+        let known = if let NeededFact::Room(room) = *fact {
+            // The time of the wait bounds these, and each begins the facts anew.
+            learnt = 0;
+            Box::pin(waiter.wait(shared, context, *room, body, recorder)).await
+        } else if learnt < FACTS_MAX {
+            learnt += 1;
+            facts::learn(worker, context, *fact, body, recorder.request()).await;
+            Ok(())
+        } else {
+            let message = scan::read_one(shared, context, body);
+            message.and_then(|message| Err(error::MOVED.reply(message.request_id())))
         };
         next = match known {
             Ok(()) => begin_once(worker, context, &Request::Message(body.clone()), recorder).await,

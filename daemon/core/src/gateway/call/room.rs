@@ -48,6 +48,10 @@ impl Waiter {
         recorder: &mut Recorder,
     ) -> Result<(), LocalReply> {
         let since = *self.since.get_or_insert_with(clock::tokio_instant);
+        if let Some(report) = recorder.report() {
+            // The client's later messages must not wait behind this one.
+            let _ = report.held.set(());
+        }
         let message = scan::read_one(shared, context, body)?;
         let protocol = route::protocol(shared, context, &message)?;
         let (id, request) = (message.request_id(), recorder.request());

@@ -238,7 +238,7 @@ impl<'a> Checks<'a> {
         if let Some((charge, awaited)) = self.awaited(&refused, charges, behind.is_some()) {
             let room = Room {
                 key: charge.key,
-                longest: Duration::from_millis(charge.limit.wait_ms),
+                longest: longest_wait(charges),
                 awaited,
                 denial: without_quota(refused, charges, policy, |denial| denied(denial, recorder)),
             };
@@ -275,8 +275,8 @@ impl<'a> Checks<'a> {
             .get(refused.index)
             .filter(|_| refused.code == Code::Limit)?;
         let waited = self.waited().unwrap_or_default();
-        let left = Duration::from_millis(charge.limit.wait_ms).saturating_sub(waited);
-        if left.is_zero() || self.context.batch_index.is_some() {
+        let left = longest_wait(charges).saturating_sub(waited);
+        if charge.limit.wait_ms == 0 || left.is_zero() || self.context.batch_index.is_some() {
             return None;
         }
         let awaited = match refused.retry_after_ms.map(Duration::from_millis) {
@@ -450,6 +450,12 @@ impl<'a> Checks<'a> {
             _ => row.reply(self.id),
         }
     }
+}
+
+/// All waits of a call share one deadline, so a short `wait` is not used up by a longer one.
+fn longest_wait(charges: &[Charge<'_>]) -> Duration {
+    let waits_ms = charges.iter().map(|charge| charge.limit.wait_ms);
+    Duration::from_millis(waits_ms.max().unwrap_or(0))
 }
 
 /// The denial by a limit that is reached. It names the `max` that applied, and says so if a part

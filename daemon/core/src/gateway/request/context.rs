@@ -131,7 +131,7 @@ pub enum NeededFact {
 /// A call waits for room in a limit.
 pub struct Room {
     pub key: CounterKey,
-    /// The limit's `wait`.
+    /// The longest `wait` of the call's limits.
     pub longest: Duration,
     pub awaited: Awaited,
     /// The reply if the wait ends without room.
