@@ -710,7 +710,8 @@ impl QuotaAccounts {
             );
             return Err(("spent + returned + bucket <= granted", how));
         }
-        if line.returned > returned {
+        // A holder that has had nothing learns of a released allowance with its first lease.
+        if line.returned > returned && granted > 0 {
             let how = format!(
                 "key {index} window {window}: {} credited, {returned} returned",
                 line.returned

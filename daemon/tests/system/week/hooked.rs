@@ -210,8 +210,14 @@ impl Week {
     }
 
     fn check(&mut self, server: usize, tool: &str, status: &Value) {
+        // In a worktree, Claude Code also reads the local settings of the main checkout.
+        let of_main = self
+            .machine
+            .path(&format!("{SHOP}/.claude/settings.local.json"));
         let has_hooks = self.machine.read(CLAUDE_SETTINGS).contains(" hook ")
-            && !fs::exists(self.switch()).unwrap();
+            && [self.switch(), of_main]
+                .iter()
+                .all(|file| !fs::exists(file).unwrap());
         let Started { source, name, wrap } = &mut self.servers[server];
         let what = format!("{name}/{tool} after {:?}", self.steps);
         let arguments = json!({ "id": format!("{} {name}", self.steps.len()) });

@@ -643,3 +643,16 @@ fn calls_that_a_small_grant_left_waiting_are_requested_together() {
     node.receive(&request, Err(Refusal::Exhausted(status(1, 0, 4))), 4);
     assert_eq!(node.next_request(4).request.min, 1);
 }
+
+#[test]
+fn an_allowance_that_was_granted_and_released_after_a_refusal_is_not_spent() {
+    let mut node = Node::new();
+    node.wait(101, 0);
+    node.refuse(0, 0);
+    node.denied(2);
+    node.wait(1, 10);
+    let request = node.next_request(10);
+    node.receive(&request, Ok(status(4, 3, 99)), 12);
+    assert_eq!(node.admitted(12).amount(), 1);
+    assert_eq!(node.bucket.remaining(), 0);
+}

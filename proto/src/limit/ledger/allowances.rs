@@ -161,7 +161,8 @@ impl Ledger {
         }
         // Each lease makes a counter, so a window without one has leased nothing of what is granted here.
         let present = limit.window.id(self.now_ms);
-        let is_untouched = self.rules >= ROLLING_RULES && !self.counted.contains(&key)
+        let is_untouched = self.rules.min(node.rules_max) >= ROLLING_RULES
+            && !self.counted.contains(&key)
             || planted!(self, AllowanceForBegunWindow);
         let is_free = present.checked_add(1) == Some(wanted.window)
             || present == wanted.window && is_untouched;

@@ -189,6 +189,13 @@ impl Holder {
     /// Moves on to this window if it is a later one. Returns `false` for an older window.
     fn enter_window(&mut self, bucket: &Bucket, window: u64, returned_total: u128) -> bool {
         if let Some(known) = self.totals.window.filter(|known| *known >= window) {
+            let totals = &mut self.totals;
+            if known == window && totals.granted == 0 {
+                // An allowance may have been granted and released since the holder came here.
+                totals.granted = returned_total;
+                totals.returned = returned_total;
+                totals.acknowledged = returned_total;
+            }
             return known == window;
         }
         if self.is_rolling() {

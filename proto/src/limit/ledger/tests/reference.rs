@@ -185,7 +185,7 @@ impl World {
             node: node(who),
             nonce,
             secret_check: u64::from(odd),
-            rules_max: ALLOWANCE_RULES,
+            rules_max: ROLLING_RULES,
         };
         if let Answer::Session(session) = self.apply(command)? {
             let first = *self.nonces.entry(session).or_insert((who, nonce));
