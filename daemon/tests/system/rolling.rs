@@ -1,5 +1,6 @@
 //! A rolling limit on real processes that are killed and suspended.
 
+use daemon::clock;
 use rustix::process::Signal;
 use serde_json::json;
 use std::{
@@ -28,9 +29,9 @@ fn no_span_has_more_than_the_maximum_while_nodes_fail() {
     // When each admitted call was sent and answered.
     let (admitted, is_over) = (Mutex::new(Vec::new()), AtomicBool::new(false));
     let call = |client: &Client| {
-        let sent = Instant::now();
+        let sent = clock::instant();
         if client.call("echo", json!({})).denial().is_none() {
-            admitted.lock().unwrap().push((sent, Instant::now()));
+            admitted.lock().unwrap().push((sent, clock::instant()));
         }
     };
     let goes_on = |by: &Client| {
@@ -43,8 +44,8 @@ fn no_span_has_more_than_the_maximum_while_nodes_fail() {
     std::thread::scope(|threads| {
         for client in &clients {
             threads.spawn(|| {
-                let until = Instant::now() + Duration::from_secs(120);
-                while !is_over.load(Relaxed) && Instant::now() < until {
+                let until = clock::instant() + Duration::from_secs(120);
+                while !is_over.load(Relaxed) && clock::instant() < until {
                     call(client);
                     pause(Duration::from_millis(10));
                 }
