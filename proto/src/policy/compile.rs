@@ -35,8 +35,10 @@ pub struct Site<'a> {
     pub sessions_per_grant: u32,
 }
 
-/// A policy on one server. What grows with its entries is shared between servers, except for the
-/// limits, which rules therefore name by their index.
+/// A policy on one server, or [several](Self::and) of which a call must pass each.
+///
+/// Its fields hold for all of its members. What only one document says is in that document's
+/// `Rules`, which can be reached only by going through all members.
 #[derive(Clone, Debug)]
 pub struct Policy {
     pub name: Arc<str>,
@@ -44,53 +46,93 @@ pub struct Policy {
     pub revision: Arc<str>,
     /// All limits, including companions.
     pub limits: Vec<Arc<Limit>>,
-    /// For each limit that is not a section's, its name, and its counter's key if that is the same
-    /// for every call.
-    limit_names: Arc<[LimitName]>,
-    pub(super) fixed_keys: Vec<Option<CounterKey>>,
-    pub(super) server: Arc<str>,
-    pub(super) secret: HashKey,
-    /// The names and globs of tools in its document.
-    pub(super) names: Arc<[(String, ir::SourceLocation)]>,
-    pub(super) hidden: Arc<Names<()>>,
-    pub(super) tools: Arc<Names<Plan>>,
-    /// The steps for tools that are not listed; `None` = they are denied.
-    pub(super) unlisted: Option<Plan>,
-    pub(super) methods: Arc<Methods>,
-    /// Whether a limit that is known to be used up denies at its position among the rules.
-    pub(super) limits_in_place: bool,
+    pub(super) members: Members,
     pub(super) shadow: bool,
     pub(super) shadows_guards: bool,
-    /// `None`: neither the policy nor the baseline has a posture.
-    pub(super) postures: Option<Box<Postures>>,
-    pub(super) list_denied: bool,
+    pub(super) has_posture: bool,
     pub(super) terse: bool,
     pub(super) reads_arguments: bool,
     pub(super) asks_people: bool,
     pub(super) withholds_tools: bool,
-    /// The arguments that any of its rules hides.
-    pub(super) hidden_paths: Arc<[Path]>,
     pub(super) approvers: Arc<std::collections::BTreeSet<String>>,
     /// See [`Policy::list_revision`].
     pub(super) list_revision: u64,
-    pub(super) kind: TargetKind,
-    /// Set in `resources`.
-    pub(super) uris: Option<Arc<UriPatterns>>,
     pub(super) resources: Option<Box<Policy>>,
     pub(super) prompts: Option<Box<Policy>>,
-    /// The guards of `all_tools`, the part of them that covers resources and prompts too, and those of the entries.
-    pub(super) all_guards: Guards,
+    /// The guards of `all_tools` that cover resources and prompts too.
     pub(super) item_guards: Guards,
-    pub(super) entry_guards: Arc<Names<Guards>>,
     /// What it needs of the gateway, with its sections.
     pub uses: Uses,
     /// The key of the digits in placeholders.
     pub mask_key: HashKey,
-    /// The directory of its counters, if a `wrap` is not to keep them in its own.
+    /// The directory of its counters, if a `wrap` is not to keep them in its own. Each of several
+    /// policies has its own.
     pub counted_in: Option<Arc<std::path::Path>>,
-    /// The further policies that a call must pass: see [`Policy::and`].
-    pub(super) others: Vec<Policy>,
-    pub(super) set_conflict: SetConflict,
+}
+
+#[derive(Clone, Debug)]
+pub(super) enum Members {
+    One(Box<Rules>),
+    Several(Combined),
+}
+
+/// Policies of which a call must pass each. Each of them has one member.
+#[derive(Clone, Debug)]
+pub(super) struct Combined {
+    pub policies: Vec<Policy>,
+    pub set_conflict: SetConflict,
+}
+
+/// The rules of one document on one server. What grows with its entries is shared between servers,
+/// except for the limits, which rules therefore name by their index.
+#[derive(Clone, Debug)]
+pub(super) struct Rules {
+    /// The limits that are not a section's.
+    pub limits: Vec<Arc<Limit>>,
+    /// For each limit, its name, and its counter's key if that is the same for every call.
+    limit_names: Arc<[LimitName]>,
+    pub fixed_keys: Vec<Option<CounterKey>>,
+    pub server: Arc<str>,
+    pub secret: HashKey,
+    /// The names and globs of tools in its document.
+    pub names: Arc<[(String, ir::SourceLocation)]>,
+    pub hidden: Arc<Names<()>>,
+    pub tools: Arc<Names<Plan>>,
+    /// The steps for tools that are not listed; `None` = they are denied.
+    pub unlisted: Option<Plan>,
+    pub methods: Arc<Methods>,
+    /// Whether a limit that is known to be used up denies at its position among the rules.
+    pub limits_in_place: bool,
+    pub shadow: bool,
+    /// `None`: neither the policy nor the baseline has a posture.
+    pub postures: Option<Box<Postures>>,
+    pub list_denied: bool,
+    pub terse: bool,
+    /// The arguments that any of its rules hides.
+    pub hidden_paths: Arc<[Path]>,
+    pub kind: TargetKind,
+    /// Set in `resources`.
+    pub uris: Option<Arc<UriPatterns>>,
+    /// The guards of `all_tools`, and those of the entries.
+    pub all_guards: Guards,
+    pub entry_guards: Arc<Names<Guards>>,
+}
+
+impl Policy {
+    /// The policies that [`Self::and`] has combined, or else this one.
+    pub fn each(&self) -> impl Iterator<Item = &Self> {
+        match &self.members {
+            Members::One(_) => std::slice::from_ref(self).iter(),
+            Members::Several(combined) => combined.policies.iter(),
+        }
+    }
+
+    pub(super) fn rules(&self) -> impl Iterator<Item = &Rules> {
+        self.each().filter_map(|policy| match &policy.members {
+            Members::One(rules) => Some(&**rules),
+            Members::Several(_) => None,
+        })
+    }
 }
 
 /// What becomes of a call if two policies `set` one of its arguments differently.
@@ -110,19 +152,6 @@ pub(super) struct Postures {
     pub except: Names<()>,
     pub except_calls: Vec<ExceptedCall>,
     pub guarded_files: Vec<String>,
-}
-
-impl Default for Postures {
-    fn default() -> Self {
-        Self {
-            own: Posture::Open,
-            risks: Names::new([]).into(),
-            baseline: Posture::Open,
-            except: Names::new([]),
-            except_calls: Vec::new(),
-            guarded_files: Vec::new(),
-        }
-    }
 }
 
 impl Postures {
@@ -266,29 +295,14 @@ pub fn compile(policy: &ir::Policy, site: Site<'_>) -> Result<Policy, Vec<crate:
         || postures
             .as_ref()
             .is_some_and(|all| all.baseline == Posture::Ask || !all.guarded_files.is_empty());
-    let mut compiled = Policy {
+    let has_posture = postures.is_some();
+    let rules = Rules {
         postures,
-        shadows_guards: policy.shadows_guards(),
         kind: policy.kind,
         uris: (policy.kind == TargetKind::Resource)
             .then(|| UriPatterns::new(policy.tools.iter().map(|entry| &*entry.name)).into()),
-        resources,
-        prompts,
         all_guards: policy.guards.clone(),
-        item_guards: Guards {
-            masks: policy.guards.masks.clone(),
-            result_max: policy.guards.result_max.clone(),
-            audit_args: policy.guards.audit_args.clone(),
-            ..Guards::default()
-        },
         entry_guards: Names::new(guarded.map(|entry| (&*entry.name, entry.guards.clone()))).into(),
-        uses: Uses::of(policy),
-        mask_key: site.secret.clone(),
-        counted_in: None,
-        others: Vec::new(),
-        set_conflict: SetConflict::Deny,
-        name: site.policy.into(),
-        revision: revision(policy),
         server: site.server.into(),
         secret: site.secret.clone(),
         names: policy.names().into(),
@@ -300,15 +314,36 @@ pub fn compile(policy: &ir::Policy, site: Site<'_>) -> Result<Policy, Vec<crate:
         shadow: policy.shadow,
         list_denied: policy.list_denied,
         terse: policy.terse,
-        reads_arguments,
-        asks_people,
-        withholds_tools: policy.withholds_tools(),
         hidden_paths: approvals().flat_map(|rule| rule.hide.clone()).collect(),
-        approvers: Arc::new(policy.approvers().map(str::to_owned).collect()),
-        list_revision: list_revision(policy),
         limits: compiler.limits,
         limit_names: compiler.limit_names.into(),
         fixed_keys: Vec::new(),
+    };
+    let mut compiled = Policy {
+        members: Members::One(rules.into()),
+        has_posture,
+        shadows_guards: policy.shadows_guards(),
+        resources,
+        prompts,
+        item_guards: Guards {
+            masks: policy.guards.masks.clone(),
+            result_max: policy.guards.result_max.clone(),
+            audit_args: policy.guards.audit_args.clone(),
+            ..Guards::default()
+        },
+        uses: Uses::of(policy),
+        mask_key: site.secret.clone(),
+        counted_in: None,
+        name: site.policy.into(),
+        revision: revision(policy),
+        shadow: policy.shadow,
+        terse: policy.terse,
+        reads_arguments,
+        asks_people,
+        withholds_tools: policy.withholds_tools(),
+        approvers: Arc::new(policy.approvers().map(str::to_owned).collect()),
+        list_revision: list_revision(policy),
+        limits: Vec::new(),
     };
     compiled.move_to(site.server);
     Ok(compiled)

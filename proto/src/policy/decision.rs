@@ -126,13 +126,13 @@ impl<'a> Hold<'a> {
 impl Policy {
     /// Whether it has a list of denied methods.
     pub fn denies_by_name(&self) -> bool {
-        let has_list = |own: &Self| matches!(*own.methods, Methods::Deny(_));
-        has_list(self) || self.others.iter().any(has_list)
+        self.rules()
+            .any(|own| matches!(*own.methods, Methods::Deny(_)))
     }
 
     /// Whether that list has this method. A list of allowed methods says nothing about what a method is called in another era.
     pub fn names_as_denied(&self, method: &str) -> bool {
-        self.each().any(
+        self.rules().any(
             |own| matches!(&*own.methods, Methods::Deny(names) if names.find(method).is_some()),
         )
     }

@@ -5,7 +5,7 @@
 //! differ only in their [`KnownTools`].
 
 use super::{
-    compile::Policy,
+    compile::{Policy, Rules},
     decision::{Code, Denial, Verdict},
     posture::Restrictions,
     risk::{Rating, ToolRisk},
@@ -100,28 +100,28 @@ impl Policy {
         let Some(named) = NamedTool::of(tools, tool, arguments) else {
             return verdict;
         };
-        if let Some(denial) = self
-            .each()
-            .find_map(|own| own.denial_of_named(&named, tools))
-        {
+        if let Some(denial) = self.denial_of_named(&named, tools) {
             if !self.shadow {
                 return Verdict::Deny(denial);
             }
             recorded.get_or_insert(denial);
         }
         // An exception that spells out the whole call was given for the named tool too.
-        let excepted = arguments.and_then(|json| self.excepted_call(tool, json));
+        let excepted = arguments.and_then(|json| self.exceptions()?.excepted_call(tool, json));
         let is_excepted = excepted
             .zip(tools.dispatch(tool))
             .is_some_and(|(call, key)| call.arguments.contains_key(key) && call.any.is_empty());
-        for mut found in self
-            .each()
-            .filter_map(|own| own.restrictions_of_named(&named, tools))
-        {
+        for rules in self.rules() {
+            let Some(mut found) = rules.restrictions_of_named(&named, tools) else {
+                continue;
+            };
             if is_excepted {
                 found = found.without_baseline();
             }
-            verdict = self.restricted(verdict, found, tool, asks_user);
+            verdict = rules.restricted(verdict, found, tool, asks_user);
+        }
+        if let Verdict::Hold(hold) = &mut verdict {
+            hold.hide = self.hidden_arguments(tool);
         }
         verdict
     }
@@ -133,33 +133,38 @@ impl Policy {
         arguments: Option<&[u8]>,
         tools: &dyn KnownTools,
     ) -> bool {
-        let own = self.restrictions_of(Some(tool), arguments, || tools.rating(tool, arguments));
         let named = NamedTool::of(tools, tool, arguments);
-        let of_named = named.and_then(|named| self.restrictions_of_named(&named, tools));
-        own.into_iter()
-            .chain(of_named)
-            .any(|found| found.has_baseline() || !self.shadow)
-            || self
-                .others
-                .iter()
-                .any(|other| other.restricts_by_risk(tool, arguments, tools))
+        self.rules().any(|rules| {
+            let own =
+                rules.restrictions_of(Some(tool), arguments, || tools.rating(tool, arguments));
+            let of_named = named
+                .as_ref()
+                .and_then(|named| rules.restrictions_of_named(named, tools));
+            let mut found = own.into_iter().chain(of_named);
+            found.any(|found| found.has_baseline() || !self.shadow)
+        })
     }
 
     fn denial_of_named(&self, named: &NamedTool<'_>, tools: &dyn KnownTools) -> Option<Denial<'_>> {
         match named {
-            NamedTool::Name(name) if self.hidden.find(name).is_some() => Some(Denial::hidden(name)),
-            // A server that offers a search lists none of the tools behind it. A policy allows
-            // those by allowing the tool that calls them.
-            NamedTool::Name(name) => self
-                .closure(name)
-                .filter(|denial| denial.code != Code::Default || tools.is_listed(name)),
+            NamedTool::Name(name) => self.rules().find_map(|own| {
+                if own.hidden.find(name).is_some() {
+                    return Some(Denial::hidden(name));
+                }
+                // A server that offers a search lists none of the tools behind it. A policy allows
+                // those by allowing the tool that calls them.
+                own.closure(name)
+                    .filter(|denial| denial.code != Code::Default || tools.is_listed(name))
+            }),
             NamedTool::Missing => None,
             NamedTool::Unclear => self
                 .withholds_tools
                 .then(|| Denial::new(Code::Rule, "(gateway)", NamedTool::UNCLEAR)),
         }
     }
+}
 
+impl Rules {
     fn restrictions_of_named(
         &self,
         named: &NamedTool<'_>,

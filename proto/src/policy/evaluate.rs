@@ -4,7 +4,7 @@ use super::{
     Policy,
     arguments::Arguments,
     call::{ToolCall, Usage},
-    compile::{Amount, Check, LimitCharge, Methods, Plan, Step},
+    compile::{Amount, Check, LimitCharge, Members, Methods, Plan, Rules, Step},
     condition::{self, Argument, Condition, counter_fits},
     decision::{Code, Denial, Hold, Verdict},
     hold::Question,
@@ -29,25 +29,133 @@ impl Policy {
     /// Evaluates one call.
     #[inline]
     pub fn evaluate<'a>(&'a self, call: &ToolCall<'a>, usage: &dyn Usage) -> Verdict<'a> {
-        if self.others.is_empty() {
-            self.evaluate_alone(call, usage)
-        } else {
-            self.evaluate_each(call, usage)
+        match &self.members {
+            Members::One(rules) => rules.evaluate(call, usage),
+            Members::Several(_) => self.evaluate_each(call, usage),
         }
     }
 
-    pub(super) fn evaluate_alone<'a>(
+    /// Checks a method other than `tools/call`.
+    pub fn check_method(&self, method: &str) -> Result<(), Denial<'_>> {
+        match self.shadow {
+            true => Ok(()),
+            false => self.method_denial(method).map_or(Ok(()), Err),
+        }
+    }
+
+    /// In shadow mode: the denial that [`Self::check_method`] would otherwise return.
+    pub fn shadow_method_denial(&self, method: &str) -> Option<Denial<'_>> {
+        self.method_denial(method).filter(|_| self.shadow)
+    }
+
+    /// Whether `tools/list` shows this tool: hidden and default-denied ones are removed, unless `list_denied: show`.
+    pub fn lists(&self, tool: &str) -> bool {
+        self.shadow || self.rules().all(|own| own.lists(tool))
+    }
+
+    /// Whether tools are ever removed from `tools/list`: if not, lists are forwarded without buffering.
+    pub fn filters_lists(&self) -> bool {
+        let filters = |own: &Rules| own.hides_unlisted() || !own.hidden.is_empty();
+        !self.shadow && self.rules().any(filters) || self.hides_by_risk()
+    }
+
+    /// Whether any rule reads arguments: only then do the types matter that tools declare for them.
+    pub fn reads_arguments(&self) -> bool {
+        self.reads_arguments
+    }
+
+    /// Whether any call can be held for a person.
+    pub fn asks_people(&self) -> bool {
+        self.asks_people
+    }
+
+    /// The people whom its rules name under `by`.
+    pub fn approvers(&self) -> impl Iterator<Item = &str> {
+        self.approvers.iter().map(String::as_str)
+    }
+
+    /// Whether it says anything about single tools.
+    pub fn names_tools(&self) -> bool {
+        self.rules().any(|own| !own.names.is_empty())
+    }
+
+    /// A name or pattern of the policy that matches the name under which a tool is shown, and not the tool's own.
+    pub fn misses_renamed(&self, own: &str, shown: &str) -> Option<&str> {
+        let names = self.rules().flat_map(|rules| &*rules.names);
+        let mut names = names.map(|(name, _)| name.as_str());
+        names.find(|name| {
+            let glob = crate::names::Glob::new(name);
+            glob.matches(shown) && !glob.matches(own)
+        })
+    }
+
+    /// Whether sessions have counters of their own.
+    pub fn limits_sessions(&self) -> bool {
+        self.limits
+            .iter()
+            .any(|limit| limit.scope == Scope::Session)
+    }
+
+    /// Changes when the tools that [`Self::lists`] shows may have changed. Rules and limits do not affect it.
+    pub fn list_revision(&self) -> u64 {
+        self.list_revision
+    }
+
+    /// The denial for a limit that is used up (`retry_after_ms: None` = the amount can never fit).
+    #[cold]
+    pub fn limit_denial<'a>(
         &'a self,
-        call: &ToolCall<'a>,
-        usage: &dyn Usage,
-    ) -> Verdict<'a> {
+        limit: &'a Limit,
+        remaining: u64,
+        retry_after_ms: Option<u64>,
+    ) -> Denial<'a> {
+        limit_denial(limit, remaining, retry_after_ms, self.terse)
+    }
+
+    /// Adds to a limit's denial that some of its units were lost rather than spent.
+    pub fn note_lost(&self, denial: &mut Denial<'_>, limit: &Limit, lost: u64) {
+        denial.message = text::join(&denial.message, &text::lost(limit, lost, self.terse)).into();
+    }
+
+    /// The denial for a limit whose `key` already has `Charge::keys_max` distinct values.
+    pub fn keys_denial<'a>(&'a self, limit: &'a Limit) -> Denial<'a> {
+        let why = "the limit has reached its number of different keys in this window";
+        let message = match &limit.on_deny {
+            Some(message) => text::join(message, why),
+            None => text::sentence(why),
+        };
+        Denial::new(Code::Rule, format!("{}/key", limit.rule), message)
+    }
+
+    /// Whether `denial_detail: code` hides rule, max and remaining from the agent.
+    pub fn hides_detail(&self) -> bool {
+        self.terse
+    }
+
+    /// Whether masks, `set` and `result_max` only record what they would do.
+    pub fn shadows_guards(&self) -> bool {
+        self.shadows_guards
+    }
+
+    /// Whether denials are recorded and not made (`mode: shadow`).
+    pub fn is_shadow(&self) -> bool {
+        self.shadow
+    }
+
+    fn method_denial(&self, method: &str) -> Option<Denial<'_>> {
+        self.rules().find_map(|own| own.method_denial(method))
+    }
+}
+
+impl Rules {
+    pub(super) fn evaluate<'a>(&'a self, call: &ToolCall<'a>, usage: &dyn Usage) -> Verdict<'a> {
         let mut charges = Charges::new();
         if let Err(denial) = self.check_call(call, usage, &mut charges) {
             return self.held_or_denied(denial, charges, call, usage);
         }
         // In shadow mode no charge is ever refused later, so the denial to record is determined here.
         if self.shadow
-            && let Some(denial) = self.known_denial(&charges, usage, call.unix_ms)
+            && let Some(denial) = known_denial(&charges, usage, call.unix_ms, self.terse)
         {
             return self.denied(denial);
         }
@@ -78,7 +186,7 @@ impl Policy {
     ) -> Verdict<'a> {
         // A limit that stands before the rule in the policy denies first.
         let is_ordered = self.limits_in_place || self.shadow;
-        let earlier = is_ordered.then(|| self.known_denial(&charges, usage, call.unix_ms));
+        let earlier = is_ordered.then(|| known_denial(&charges, usage, call.unix_ms, self.terse));
         let denial = earlier.flatten().unwrap_or(denial);
         let verdict = if denial.code == Code::Approval {
             match self.hold(call, usage, charges) {
@@ -120,7 +228,7 @@ impl Policy {
         mut charges: Charges<'a>,
     ) -> Result<Box<Hold<'a>>, Denial<'a>> {
         charges.sort_by_key(narrowness);
-        if let Some(denial) = self.lasting_denial(&charges, usage, call.unix_ms) {
+        if let Some(denial) = lasting_denial(&charges, usage, call.unix_ms, self.terse) {
             return Err(denial);
         }
         let mut hold = Box::new(Hold {
@@ -162,147 +270,7 @@ impl Policy {
         }
     }
 
-    /// The denial that a held call would meet after its approval.
-    pub(super) fn lasting_denial<'a>(
-        &'a self,
-        charges: &[Charge<'a>],
-        usage: &dyn Usage,
-        unix_ms: u64,
-    ) -> Option<Denial<'a>> {
-        // Calls that are in flight now may have ended when the answer comes.
-        let lasting = (charges.iter())
-            .filter(|charge| !charge.limit.counts_only && charge.limit.kind != Kind::InFlight);
-        self.known_denial(lasting, usage, unix_ms)
-    }
-
-    /// Checks a method other than `tools/call`.
-    pub fn check_method(&self, method: &str) -> Result<(), Denial<'_>> {
-        match self.shadow {
-            true => Ok(()),
-            false => self.method_denial(method).map_or(Ok(()), Err),
-        }
-    }
-
-    /// In shadow mode: the denial that [`Self::check_method`] would otherwise return.
-    pub fn shadow_method_denial(&self, method: &str) -> Option<Denial<'_>> {
-        self.method_denial(method).filter(|_| self.shadow)
-    }
-
-    /// Whether `tools/list` shows this tool: hidden and default-denied ones are removed, unless `list_denied: show`.
-    pub fn lists(&self, tool: &str) -> bool {
-        let denied =
-            || self.unlisted.is_none() && !self.list_denied && self.tools.find(tool).is_none();
-        let is_listed = self.shadow || !(self.hidden.find(tool).is_some() || denied());
-        is_listed && self.others.iter().all(|other| other.lists(tool))
-    }
-
-    /// Whether tools are ever removed from `tools/list`: if not, lists are forwarded without buffering.
-    pub fn filters_lists(&self) -> bool {
-        let denies = self.unlisted.is_none() && !self.list_denied;
-        !self.shadow && (denies || !self.hidden.is_empty())
-            || self.hides_by_risk()
-            || self.others.iter().any(Self::filters_lists)
-    }
-
-    /// Whether any rule reads arguments: only then do the types matter that tools declare for them.
-    pub fn reads_arguments(&self) -> bool {
-        self.reads_arguments
-    }
-
-    /// Whether any call can be held for a person.
-    pub fn asks_people(&self) -> bool {
-        self.asks_people
-    }
-
-    /// The people whom its rules name under `by`.
-    pub fn approvers(&self) -> impl Iterator<Item = &str> {
-        self.approvers.iter().map(String::as_str)
-    }
-
-    /// Whether it says anything about single tools.
-    pub fn names_tools(&self) -> bool {
-        !self.names.is_empty()
-    }
-
-    /// A name or pattern of the policy that matches the name under which a tool is shown, and not the tool's own.
-    pub fn misses_renamed(&self, own: &str, shown: &str) -> Option<&str> {
-        let mut names = self.names.iter().map(|(name, _)| name.as_str());
-        names.find(|name| {
-            let glob = crate::names::Glob::new(name);
-            glob.matches(shown) && !glob.matches(own)
-        })
-    }
-
-    /// Whether sessions have counters of their own.
-    pub fn limits_sessions(&self) -> bool {
-        self.limits
-            .iter()
-            .any(|limit| limit.scope == Scope::Session)
-    }
-
-    /// Changes when the tools that [`Self::lists`] shows may have changed. Rules and limits do not affect it.
-    pub fn list_revision(&self) -> u64 {
-        self.list_revision
-    }
-
-    /// The denial for a limit that is used up (`retry_after_ms: None` = the amount can never fit).
-    #[cold]
-    pub fn limit_denial<'a>(
-        &'a self,
-        limit: &'a Limit,
-        remaining: u64,
-        retry_after_ms: Option<u64>,
-    ) -> Denial<'a> {
-        let message = text::limit_reached(limit, self.terse);
-        let never = retry_after_ms.is_none() && limit.kind != Kind::InFlight;
-        Denial {
-            code: Code::Limit,
-            rule: (&*limit.rule).into(),
-            message: match never {
-                true => text::join(&message, &text::never_fits(limit, self.terse)).into(),
-                false => message,
-            },
-            retry_after_ms: retry_after_ms.filter(|_| limit.kind != Kind::InFlight),
-            max: Some(limit.scale.show(limit.max)),
-            remaining: Some(limit.scale.show(remaining)),
-        }
-    }
-
-    /// Adds to a limit's denial that some of its units were lost rather than spent.
-    pub fn note_lost(&self, denial: &mut Denial<'_>, limit: &Limit, lost: u64) {
-        denial.message = text::join(&denial.message, &text::lost(limit, lost, self.terse)).into();
-    }
-
-    /// The denial for a limit whose `key` already has `Charge::keys_max` distinct values.
-    pub fn keys_denial<'a>(&'a self, limit: &'a Limit) -> Denial<'a> {
-        let why = "the limit has reached its number of different keys in this window";
-        let message = match &limit.on_deny {
-            Some(message) => text::join(message, why),
-            None => text::sentence(why),
-        };
-        Denial::new(Code::Rule, format!("{}/key", limit.rule), message)
-    }
-
-    /// Whether `denial_detail: code` hides rule, max and remaining from the agent.
-    pub fn hides_detail(&self) -> bool {
-        self.terse
-    }
-
-    /// Whether masks, `set` and `result_max` only record what they would do.
-    pub fn shadows_guards(&self) -> bool {
-        self.shadows_guards
-    }
-
-    /// Whether denials are recorded and not made (`mode: shadow`).
-    pub fn is_shadow(&self) -> bool {
-        self.shadow
-    }
-
     fn method_denial(&self, method: &str) -> Option<Denial<'_>> {
-        self.each().find_map(|own| own.own_method_denial(method))
-    }
-
-    fn own_method_denial(&self, method: &str) -> Option<Denial<'_>> {
         let always = METHODS_ALWAYS.contains(&method) || method.starts_with("notifications/");
         let rule = match &*self.methods {
             _ if method == "tools/call" => return None,
@@ -402,7 +370,12 @@ impl Policy {
             });
         if take.bounded && amount > limit.max {
             let used = usage.used(limit, key, call.unix_ms);
-            return Err(self.limit_denial(limit, limit.max.saturating_sub(used), None));
+            return Err(limit_denial(
+                limit,
+                limit.max.saturating_sub(used),
+                None,
+                self.terse,
+            ));
         }
         Ok(Charge {
             limit,
@@ -421,25 +394,70 @@ impl Policy {
         })
     }
 
-    /// The denial by the limit that ends last, of those that are known to be used up without a
-    /// request to the cluster.
-    #[cold]
-    fn known_denial<'a: 'c, 'c>(
-        &'a self,
-        charges: impl IntoIterator<Item = &'c Charge<'a>>,
-        usage: &dyn Usage,
-        unix_ms: u64,
-    ) -> Option<Denial<'a>> {
-        let refused = charges.into_iter().filter_map(|charge| {
-            // A call may wait for a limit that is used up now.
-            let amount =
-                Some(charge.amount).filter(|amount| *amount > 0 && charge.limit.wait_ms == 0)?;
-            let hint = usage.known_refusal(charge.limit, charge.key, amount, unix_ms)?;
-            Some((charge, hint))
-        });
-        let (charge, hint) = refused.min_by_key(|(_, hint)| std::cmp::Reverse(*hint))?;
-        let used = usage.used(charge.limit, charge.key, unix_ms);
-        Some(self.limit_denial(charge.limit, charge.limit.max.saturating_sub(used), hint))
+    fn lists(&self, tool: &str) -> bool {
+        let is_denied = || self.hides_unlisted() && self.tools.find(tool).is_none();
+        self.hidden.find(tool).is_none() && !is_denied()
+    }
+
+    fn hides_unlisted(&self) -> bool {
+        self.unlisted.is_none() && !self.list_denied
+    }
+}
+
+/// The denial that a held call would meet after its approval.
+pub(super) fn lasting_denial<'a>(
+    charges: &[Charge<'a>],
+    usage: &dyn Usage,
+    unix_ms: u64,
+    terse: bool,
+) -> Option<Denial<'a>> {
+    // Calls that are in flight now may have ended when the answer comes.
+    let lasting = (charges.iter())
+        .filter(|charge| !charge.limit.counts_only && charge.limit.kind != Kind::InFlight);
+    known_denial(lasting, usage, unix_ms, terse)
+}
+
+/// The denial by the limit that ends last, of those that are known to be used up without a
+/// request to the cluster.
+#[cold]
+fn known_denial<'a: 'c, 'c>(
+    charges: impl IntoIterator<Item = &'c Charge<'a>>,
+    usage: &dyn Usage,
+    unix_ms: u64,
+    terse: bool,
+) -> Option<Denial<'a>> {
+    let refused = charges.into_iter().filter_map(|charge| {
+        // A call may wait for a limit that is used up now.
+        let amount =
+            Some(charge.amount).filter(|amount| *amount > 0 && charge.limit.wait_ms == 0)?;
+        let hint = usage.known_refusal(charge.limit, charge.key, amount, unix_ms)?;
+        Some((charge, hint))
+    });
+    let (charge, hint) = refused.min_by_key(|(_, hint)| std::cmp::Reverse(*hint))?;
+    let used = usage.used(charge.limit, charge.key, unix_ms);
+    let remaining = charge.limit.max.saturating_sub(used);
+    Some(limit_denial(charge.limit, remaining, hint, terse))
+}
+
+#[cold]
+fn limit_denial(
+    limit: &Limit,
+    remaining: u64,
+    retry_after_ms: Option<u64>,
+    terse: bool,
+) -> Denial<'_> {
+    let message = text::limit_reached(limit, terse);
+    let never = retry_after_ms.is_none() && limit.kind != Kind::InFlight;
+    Denial {
+        code: Code::Limit,
+        rule: (&*limit.rule).into(),
+        message: match never {
+            true => text::join(&message, &text::never_fits(limit, terse)).into(),
+            false => message,
+        },
+        retry_after_ms: retry_after_ms.filter(|_| limit.kind != Kind::InFlight),
+        max: Some(limit.scale.show(limit.max)),
+        remaining: Some(limit.scale.show(remaining)),
     }
 }
 
@@ -495,7 +513,7 @@ fn read_claims<'a>(
 }
 
 fn all_hold<'a>(
-    policy: &Policy,
+    policy: &Rules,
     step: &'a Step,
     conditions: &[Condition],
     arguments: &mut Arguments<'_>,

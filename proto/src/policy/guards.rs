@@ -3,7 +3,7 @@
 
 use super::{
     arguments::overlap,
-    compile::{Check, Policy, SetConflict},
+    compile::{Check, Members, Policy, Rules, SetConflict},
     decision::{Code, Denial},
     ir::{FixedArgument, FixedValue, Guards, ResultMax, Target, TargetKind},
     path::{Path, Segment},
@@ -39,20 +39,16 @@ impl Policy {
     /// The guards of `all_tools`, and of each entry that matches.
     pub fn guards(&self, target: Target<'_>) -> SmallVec<[&Guards; 4]> {
         let mut all = SmallVec::new();
-        match target.kind {
-            TargetKind::Tool => all.push(&self.all_guards),
-            TargetKind::Resource | TargetKind::Prompt => all.push(&self.item_guards),
+        if target.kind != TargetKind::Tool {
+            all.push(&self.item_guards);
         }
         let Some(section) = self.section(target.kind) else {
             return all;
         };
-        if let Ok(name) = section.entry_name(target.name) {
-            all.extend(section.entry_guards.matching(&name));
-        }
-        for other in &section.others {
-            all.push(&other.all_guards);
-            if let Ok(name) = other.entry_name(target.name) {
-                all.extend(other.entry_guards.matching(&name));
+        for rules in section.rules() {
+            all.push(&rules.all_guards);
+            if let Ok(name) = rules.entry_name(target.name) {
+                all.extend(rules.entry_guards.matching(&name));
             }
         }
         all
@@ -108,22 +104,9 @@ impl Policy {
     /// The arguments that one of a tool's rules keeps from people. They are a secret whichever rule
     /// asks.
     pub fn hidden_arguments(&self, tool: &str) -> Vec<&Path> {
-        let mut all = self.own_hidden_arguments(tool);
-        for other in &self.others {
-            all.extend(other.own_hidden_arguments(tool));
-        }
-        all
-    }
-
-    fn own_hidden_arguments(&self, tool: &str) -> Vec<&Path> {
-        let Ok(plan) = self.plan(tool) else {
-            return self.hidden_paths.iter().collect();
-        };
-        let hidden = plan.steps.iter().flat_map(|step| match &step.what {
-            Check::Approve(rule) => &rule.approval.hide[..],
-            Check::Deny | Check::Require(_) | Check::DenyIf(_) | Check::Charge(..) => &[],
-        });
-        hidden.collect()
+        self.rules()
+            .flat_map(|own| own.hidden_arguments(tool))
+            .collect()
     }
 
     pub fn masker<'m>(&'m self, masks: &'m [Arc<Mask>], credentials: &'m [Box<str>]) -> Masker<'m> {
@@ -209,6 +192,11 @@ impl Policy {
             prepared.arguments = masked.bytes;
         }
         let mut applied = Vec::<&FixedArgument>::new();
+        // A single policy that contradicts itself does not compile.
+        let conflict = match &self.members {
+            Members::One(_) => None,
+            Members::Several(combined) => Some(combined.set_conflict),
+        };
         for fixed in self
             .guards(target)
             .into_iter()
@@ -221,7 +209,7 @@ impl Policy {
                     && (own.path != fixed.path || own.value != fixed.value)
             };
             if applied.iter().any(contradicts) {
-                if self.set_conflict == SetConflict::FirstWins {
+                if conflict == Some(SetConflict::FirstWins) {
                     continue;
                 }
                 return Err(denial(format!(
@@ -229,8 +217,7 @@ impl Policy {
                     fixed.path
                 )));
             }
-            // A single policy that contradicts itself does not compile.
-            if !self.others.is_empty() {
+            if conflict.is_some() {
                 applied.push(fixed);
             }
             let value = match &fixed.value {
@@ -335,6 +322,19 @@ impl Policy {
                 definition.set("outputSchema", relaxed);
             }
         })
+    }
+}
+
+impl Rules {
+    pub(super) fn hidden_arguments(&self, tool: &str) -> Vec<&Path> {
+        let Ok(plan) = self.plan(tool) else {
+            return self.hidden_paths.iter().collect();
+        };
+        let hidden = plan.steps.iter().flat_map(|step| match &step.what {
+            Check::Approve(rule) => &rule.approval.hide[..],
+            Check::Deny | Check::Require(_) | Check::DenyIf(_) | Check::Charge(..) => &[],
+        });
+        hidden.collect()
     }
 }
 

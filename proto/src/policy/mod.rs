@@ -16,8 +16,7 @@
 //! - `dialect`: how the three dialects are read
 //! - `validate`, `strictness`, `text`: what is wrong with a policy, which rule covers another, and how its rules read in English
 //! - `baseline`, `ir`: the one meaning of all dialects, and what a configuration adds to it
-//! - `like`, `uri`, `path`, `pattern`, `guarded_places`, `guarded_files`, `directory`, `number`,
-//!   `risk`: its smallest parts
+//! - `like`, `uri`, `path`, `pattern`, `guarded_places`, `guarded_files`, `directory`, `number`, `risk`: its smallest parts
 //! - `excepted_call`: the one call that an exception lets pass
 
 // A new operator, check or dialect compiles only when every place handles it.

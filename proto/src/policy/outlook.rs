@@ -6,7 +6,7 @@
 pub use super::excepted_call::{ExceptedCall, UnmatchableCall};
 
 use super::{
-    compile::{Check, Policy, Step},
+    compile::{Check, Policy, Rules, Step},
     risk::{Posture, Rating, ToolRisk},
 };
 use serde::{Deserialize, Serialize};
@@ -172,8 +172,11 @@ impl Policy {
     pub fn outlook(&self, tool: &str, risk: &ToolRisk, runs_any_code: bool) -> ToolOutlook {
         let (outcome, reason) = self.outcome(tool, None, risk.worst());
         let (mildest, _) = self.outcome(tool, None, risk.mildest());
-        let has_conditions = self.each().any(|own| own.has_conditions(tool));
-        let calls = self.postures.iter().flat_map(|own| &own.except_calls);
+        let has_conditions = self.rules().any(|own| own.has_conditions(tool));
+        let calls = self
+            .exceptions()
+            .into_iter()
+            .flat_map(|own| &own.except_calls);
         let passing = calls.filter(|call| {
             call.tool == tool
                 && outcome == Outcome::Asks
@@ -203,18 +206,17 @@ impl Policy {
         arguments: Option<&[u8]>,
         guess: Rating,
     ) -> (Outcome, &'static str) {
-        let by_postures = self.each().filter_map(|own| {
+        let by_postures = self.rules().filter_map(|own| {
             let found = own.restrictions_of(Some(tool), arguments, || guess)?;
             Some(match found.strictest(own.shadow)? {
                 (Posture::ReadOnly, _) => (Outcome::Denied, "only reading is allowed"),
                 (Posture::Ask | Posture::Open, rating) => (Outcome::Asks, rating.clause()),
             })
         });
-        let by_rules = self.each().filter_map(|own| own.outcome_by_rules(tool));
+        let by_rules = self.rules().filter_map(|own| own.outcome_by_rules(tool));
         let is_excepted = self
-            .postures
-            .iter()
-            .any(|own| own.except.find(tool).is_some());
+            .exceptions()
+            .is_some_and(|own| own.except.find(tool).is_some());
         let otherwise = if is_excepted {
             "it has an exception"
         } else if Posture::Ask.restricts(guess) {
@@ -227,7 +229,9 @@ impl Policy {
             .max_by_key(|(outcome, _)| *outcome);
         strictest.unwrap_or((Outcome::Passes, otherwise))
     }
+}
 
+impl Rules {
     fn outcome_by_rules(&self, tool: &str) -> Option<(Outcome, &'static str)> {
         if self.shadow {
             return None;

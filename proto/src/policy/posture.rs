@@ -2,7 +2,7 @@
 
 use super::{
     call::{ToolCall, Usage},
-    compile::Policy,
+    compile::{Policy, Postures, Rules},
     decision::{Code, Denial, Hold, Verdict},
     excepted_call::ExceptedCall,
     guarded_files, guarded_places,
@@ -117,38 +117,31 @@ impl Policy {
     /// Whether its verdicts depend on the definitions of tools.
     #[inline]
     pub fn has_posture(&self) -> bool {
-        self.postures.is_some()
+        self.has_posture
     }
 
     /// Whether its posture or the baseline's denies or holds any call by its risk.
     pub fn enforces_posture(&self) -> bool {
-        self.each()
+        self.rules()
             .flat_map(|own| &own.postures)
             .any(|postures| !postures.baseline.is_open() || !postures.own.is_open() && !self.shadow)
-    }
-
-    /// The rating that a `risk` in the policy gives a tool.
-    #[inline]
-    fn declared_rating(&self, tool: &str) -> Option<Rating> {
-        let risks = Some(&self.postures.as_ref()?.risks).filter(|risks| !risks.is_empty())?;
-        Some(Rating::declared(*risks.find(tool)?))
     }
 
     /// Whether lists leave out the tools of which `read-only` denies every call.
     #[inline]
     pub fn hides_by_risk(&self) -> bool {
-        let hides = |own: &Self| {
+        let hides = |own: &Rules| {
             own.postures.as_ref().is_some_and(|postures| {
                 let is_own = postures.own == Posture::ReadOnly && !own.shadow;
                 (is_own || postures.baseline == Posture::ReadOnly) && !own.list_denied
             })
         };
-        self.has_posture() && (hides(self) || self.others.iter().any(hides))
+        self.has_posture() && self.rules().any(hides)
     }
 
     /// Whether `read-only` denies a call of this tool with this guess.
     pub fn denies_by_risk(&self, tool: &str, guess: Rating) -> bool {
-        self.each()
+        self.rules()
             .filter_map(|own| {
                 own.restrictions_of(Some(tool), None, || guess)?
                     .strictest(own.shadow)
@@ -156,10 +149,26 @@ impl Policy {
             .any(|(posture, _)| posture == Posture::ReadOnly)
     }
 
+    /// The postures that have the baseline's exceptions, which are the same for all members.
+    pub(super) fn exceptions(&self) -> Option<&Postures> {
+        self.rules().find_map(|own| own.postures.as_deref())
+    }
+}
+
+impl Postures {
     /// The exception that covers this very call.
     pub(super) fn excepted_call(&self, tool: &str, arguments: &[u8]) -> Option<&ExceptedCall> {
-        let mut calls = self.postures.as_ref()?.except_calls.iter();
+        let mut calls = self.except_calls.iter();
         calls.find(|call| call.covers(tool, arguments))
+    }
+}
+
+impl Rules {
+    /// The rating that a `risk` in the policy gives a tool.
+    #[inline]
+    fn declared_rating(&self, tool: &str) -> Option<Rating> {
+        let risks = Some(&self.postures.as_ref()?.risks).filter(|risks| !risks.is_empty())?;
+        Some(Rating::declared(*risks.find(tool)?))
     }
 
     /// What the postures have against a call, if anything.
@@ -206,7 +215,7 @@ impl Policy {
         let arguments = arguments.filter(|_| !parts.is_empty());
         let arguments = arguments.map(Value::new);
         let names_file = |json| guarded_files::are_at_risk(parts, tool, json, || *guess);
-        let excepted_call = call.and_then(|(tool, json)| self.excepted_call(tool, json));
+        let excepted_call = call.and_then(|(tool, json)| postures.excepted_call(tool, json));
         let is_at_risk =
             |key: &str, json: Value<'_>| guarded_places::are_at_risk(tool, key, json, || *guess);
         // Whoever has excepted a call has seen its fixed arguments, and not the free ones.

@@ -20,6 +20,7 @@ pub use schemas::{Declared, unguarded_arguments, unmatched_paths};
 
 use super::{
     Loaded,
+    compile::Rules,
     compile::{Policy, Site, compile},
     dialect,
     ir::{self, Amount, Dialect, TargetKind, Unlisted},
@@ -86,7 +87,8 @@ pub fn unmatched_resources(loaded: &Loaded, listed: &[String]) -> Vec<Problem> {
 impl Policy {
     /// See [`unmatched`].
     pub fn unmatched(&self, tools: &BTreeSet<&str>) -> Vec<Problem> {
-        unmatched_names(&self.names, tools, TargetKind::Tool)
+        let unmatched = |own: &Rules| unmatched_names(&own.names, tools, TargetKind::Tool);
+        self.rules().flat_map(unmatched).collect()
     }
 }
 

@@ -2,7 +2,7 @@
 
 use super::{
     arguments::Arguments,
-    compile::{Check, Plan, Policy},
+    compile::{Check, Plan, Policy, Rules},
     condition::Condition,
     decision::{Code, Denial},
     ir::{Literal, Target, TargetKind, Test},
@@ -25,12 +25,39 @@ impl Policy {
 
     /// The name of a target as rules read it: a URI has its percent escapes decoded.
     pub fn resolved_name<'n>(&self, target: Target<'n>) -> Cow<'n, str> {
-        let resolved = self
-            .section(target.kind)
-            .and_then(|section| section.entry_name(target.name).ok());
+        let resolved = self.section(target.kind).and_then(|section| {
+            section
+                .rules()
+                .find_map(|own| own.entry_name(target.name).ok())
+        });
         resolved.unwrap_or(target.name.into())
     }
 
+    /// Why every use of this resource or prompt is denied, if it is. Such a one is not listed, completed or subscribed to.
+    pub fn closure(&self, name: &str) -> Option<Denial<'_>> {
+        self.rules().find_map(|own| own.closure(name))
+    }
+
+    /// The same for a template of resources, which is denied if each URI that it can give is.
+    pub fn template_closure(&self, template: &str) -> Option<Denial<'_>> {
+        if !template.contains('{') {
+            return self.closure(template);
+        }
+        self.rules().find_map(|own| own.template_closure(template))
+    }
+
+    /// The same for a directory. One that no entry names is open if something in it is.
+    pub fn directory_closure(&self, uri: &str) -> Option<Denial<'_>> {
+        let content = format!("{}/{{path}}", uri.trim_end_matches('/'));
+        self.rules().find_map(|own| {
+            own.closure(uri).filter(|denial| {
+                denial.code != Code::Default || own.template_closure(&content).is_some()
+            })
+        })
+    }
+}
+
+impl Rules {
     /// The text by which entries are looked up.
     pub(super) fn entry_name<'n>(&self, name: &'n str) -> Result<Cow<'n, str>, Denial<'static>> {
         let Some(uris) = &self.uris else {
@@ -86,12 +113,7 @@ impl Policy {
         Denial::new(Code::Default, "(default deny)", message)
     }
 
-    /// Why every use of this resource or prompt is denied, if it is. Such a one is not listed, completed or subscribed to.
-    pub fn closure(&self, name: &str) -> Option<Denial<'_>> {
-        self.each().find_map(|own| own.own_closure(name))
-    }
-
-    fn own_closure(&self, name: &str) -> Option<Denial<'_>> {
+    pub(super) fn closure(&self, name: &str) -> Option<Denial<'_>> {
         self.plan(name).map_or_else(Some, |plan| match self.uris {
             Some(_) if !plan.paths.is_empty() && plan.paths.claims.is_empty() => {
                 closure_of_uri(plan, name)
@@ -100,26 +122,7 @@ impl Policy {
         })
     }
 
-    /// The same for a template of resources, which is denied if each URI that it can give is.
-    pub fn template_closure(&self, template: &str) -> Option<Denial<'_>> {
-        if !template.contains('{') {
-            return self.closure(template);
-        }
-        self.each()
-            .find_map(|own| own.own_template_closure(template))
-    }
-
-    /// The same for a directory. One that no entry names is open if something in it is.
-    pub fn directory_closure(&self, uri: &str) -> Option<Denial<'_>> {
-        let content = format!("{}/{{path}}", uri.trim_end_matches('/'));
-        self.each().find_map(|own| {
-            own.own_closure(uri).filter(|denial| {
-                denial.code != Code::Default || own.own_template_closure(&content).is_some()
-            })
-        })
-    }
-
-    fn own_template_closure(&self, template: &str) -> Option<Denial<'_>> {
+    fn template_closure(&self, template: &str) -> Option<Denial<'_>> {
         let text = without_escapes(&uri::template_as_glob(template));
         let glob = Glob::new(&text);
         let holds = |condition: &Condition| holds_for_all(condition, &text, &glob);

@@ -1,14 +1,15 @@
 //! Several policies of one server, of which a call must pass each.
 //!
-//! The first [`Policy`] stands for all. It has the sum of what they need from the gateway, and asks
-//! the others in turn. Their rules are never merged, and each keeps its own counters.
+//! The combined [`Policy`] has the sum of what its members need from the gateway, and asks them in
+//! turn. Their rules are never merged, and each keeps its own counters.
 
 use super::{
     baseline,
     call::{ToolCall, Usage},
-    compile::{Policy, SetConflict, revision},
+    compile::{Combined, Members, Policy, SetConflict, revision},
     decision::{Hold, Verdict},
-    evaluate::narrowness,
+    evaluate::{lasting_denial, narrowness},
+    ir::Guards,
 };
 use std::sync::Arc;
 
@@ -16,51 +17,62 @@ impl Policy {
     /// Lets pass only what `other` does too. Both were compiled for one server under one baseline,
     /// and the result stays on that server. Beside a policy that is enforced, one in shadow mode is
     /// left out, because that mode holds for a whole call.
-    pub fn and(mut self, mut other: Self, conflict: SetConflict) -> Self {
+    pub fn and(self, other: Self, conflict: SetConflict) -> Self {
         if self.shadow != other.shadow {
             return if self.shadow { other } else { self };
         }
-        for (own, more) in [
-            (&mut self.resources, other.resources.take()),
-            (&mut self.prompts, other.prompts.take()),
-        ] {
-            let both = own.take().into_iter().chain(more);
-            *own = both.reduce(|own, more| Box::new(own.and(*more, conflict)));
-        }
-        // Both have the baseline's masks, which need search a message only once.
-        for guards in [&mut other.all_guards, &mut other.item_guards] {
-            let known = &self.all_guards.masks;
-            guards
-                .masks
-                .retain(|mask| !known.iter().any(|own| Arc::ptr_eq(own, mask)));
-        }
-        baseline::add(&mut self.item_guards, &other.item_guards);
-        if other.uses.leaves_placeholders {
-            self.mask_key = other.mask_key.clone();
-        }
-        if other.has_posture() {
-            self.postures.get_or_insert_default();
-        }
-        self.uses.add(&other.uses);
-        self.limits.extend_from_slice(&other.limits);
-        self.names = self.names.iter().chain(&*other.names).cloned().collect();
-        self.approvers = Arc::new(&*self.approvers | &*other.approvers);
-        self.terse |= other.terse;
-        self.reads_arguments |= other.reads_arguments;
-        self.asks_people |= other.asks_people;
-        self.withholds_tools |= other.withholds_tools;
-        self.revision = revision(&[&*self.revision, &*other.revision]);
-        self.list_revision = self.list_revision.rotate_left(1) ^ other.list_revision;
-        self.set_conflict = conflict;
-        let further = std::mem::take(&mut other.others);
-        self.others.push(other);
-        self.others.extend(further);
-        self
-    }
+        let sections = |own: &Option<Box<Self>>, more: &Option<Box<Self>>| {
+            let both = own.iter().chain(more).cloned();
+            both.reduce(|own, more| Box::new(own.and(*more, conflict)))
+        };
+        let mut item_guards = self.item_guards.clone();
+        let mut more = other.item_guards.clone();
+        leave_out_masks(&mut more, &item_guards);
+        baseline::add(&mut item_guards, &more);
+        let mut uses = self.uses.clone();
+        uses.add(&other.uses);
+        let keyed = if other.uses.leaves_placeholders {
+            &other
+        } else {
+            &self
+        };
+        let terse = self.terse || other.terse;
 
-    /// This policy, and then those that [`Self::and`] has added.
-    pub fn each(&self) -> impl Iterator<Item = &Self> {
-        std::iter::once(self).chain(&self.others)
+        let mut policies: Vec<Self> = self.each().chain(other.each()).cloned().collect();
+        let mut earlier = Guards::default();
+        for policy in &mut policies {
+            if let Members::One(rules) = &mut policy.members {
+                rules.terse = terse;
+                leave_out_masks(&mut rules.all_guards, &earlier);
+                earlier.masks.extend_from_slice(&rules.all_guards.masks);
+            }
+        }
+
+        // Every field is named, so that a new one does not compile until it is combined.
+        Self {
+            name: self.name.clone(),
+            revision: revision(&[&*self.revision, &*other.revision]),
+            limits: [&self.limits[..], &other.limits[..]].concat(),
+            members: Members::Several(Combined {
+                policies,
+                set_conflict: conflict,
+            }),
+            shadow: self.shadow,
+            shadows_guards: self.shadows_guards && other.shadows_guards,
+            has_posture: self.has_posture || other.has_posture,
+            terse,
+            reads_arguments: self.reads_arguments || other.reads_arguments,
+            asks_people: self.asks_people || other.asks_people,
+            withholds_tools: self.withholds_tools || other.withholds_tools,
+            approvers: Arc::new(&*self.approvers | &*other.approvers),
+            list_revision: self.list_revision.rotate_left(1) ^ other.list_revision,
+            resources: sections(&self.resources, &other.resources),
+            prompts: sections(&self.prompts, &other.prompts),
+            item_guards,
+            uses,
+            mask_key: keyed.mask_key.clone(),
+            counted_in: None,
+        }
     }
 
     /// The first denial decides. Otherwise a call has the charges and the questions of all.
@@ -76,8 +88,8 @@ impl Policy {
             ..*call
         };
         let mut all = Hold::default();
-        for policy in self.each() {
-            let own = match policy.evaluate_alone(&call, usage) {
+        for rules in self.rules() {
+            let own = match rules.evaluate(&call, usage) {
                 denied @ Verdict::Deny(_) => return denied,
                 Verdict::Admit { charges, shadow } => Hold {
                     charges,
@@ -103,10 +115,16 @@ impl Policy {
                 shadow: all.shadow,
             };
         }
-        if let Some(denial) = self.lasting_denial(&all.charges, usage, call.unix_ms) {
+        if let Some(denial) = lasting_denial(&all.charges, usage, call.unix_ms, self.terse) {
             return Verdict::Deny(denial);
         }
         all.hide = self.hidden_arguments(call.tool);
         Verdict::Hold(Box::new(all))
     }
+}
+
+/// Every member has the baseline's masks, which need search a message only once.
+fn leave_out_masks(guards: &mut Guards, known: &Guards) {
+    let is_known = |mask: &_| known.masks.iter().any(|own| Arc::ptr_eq(own, mask));
+    guards.masks.retain(|mask| !is_known(mask));
 }

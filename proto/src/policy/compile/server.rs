@@ -1,6 +1,6 @@
 //! What a compiled policy has anew on each server: its limits, and the baseline's exceptions.
 
-use super::{LABEL_BYTES_MAX, Policy, Postures, list_revision, revision};
+use super::{LABEL_BYTES_MAX, Members, Policy, Postures, Rules, list_revision, revision};
 use crate::{
     limit::{
         Kind, Scope,
@@ -19,19 +19,22 @@ pub(super) struct LimitName {
 
 impl Policy {
     /// The same policy on another server, which shares the memory of its rules. `source` and
-    /// `baseline` must be what this one was compiled from.
+    /// `baseline` must be what this one was compiled from. Combined policies stay on their server.
     pub fn for_server(&self, server: &str, source: &ir::Policy, baseline: &Baseline) -> Self {
         let mut policy = self.clone();
         policy.move_to(server);
-        let both = [server, &*self.server];
-        if baseline.excepted_servers().any(|own| both.contains(&own)) {
+        let is_concerned =
+            |excepted: &str| excepted == server || self.rules().any(|own| *own.server == *excepted);
+        if let Members::One(rules) = &mut policy.members
+            && baseline.excepted_servers().any(is_concerned)
+        {
             let folded = baseline.over(source, server);
             policy.revision = revision(&*folded);
             policy.list_revision = list_revision(&folded);
             policy.uses = Uses::of(&folded);
-            policy.all_guards.masks.clone_from(&folded.guards.masks);
+            rules.all_guards.masks.clone_from(&folded.guards.masks);
             policy.item_guards.masks.clone_from(&folded.guards.masks);
-            if let (Some(postures), Some(own)) = (&mut policy.postures, Postures::of(&folded)) {
+            if let (Some(postures), Some(own)) = (&mut rules.postures, Postures::of(&folded)) {
                 postures.except = own.except;
             }
         }
@@ -40,12 +43,25 @@ impl Policy {
 
     /// Gives its limits, and those of its sections, the counters of this server.
     pub(super) fn move_to(&mut self, server: &str) {
+        let Members::One(rules) = &mut self.members else {
+            return;
+        };
+        rules.move_to(server, &self.name);
+        self.limits.clone_from(&rules.limits);
+        for section in self.resources.iter_mut().chain(&mut self.prompts) {
+            section.move_to(server);
+            self.limits.extend_from_slice(&section.limits);
+        }
+    }
+}
+
+impl Rules {
+    fn move_to(&mut self, server: &str, policy: &str) {
         self.server = server.into();
-        self.limits.truncate(self.limit_names.len());
         self.fixed_keys.clear();
         for (limit, LimitName { tool, counter }) in self.limits.iter_mut().zip(&*self.limit_names) {
             let limit = Arc::make_mut(limit);
-            limit.label = label(&[server, &self.name, tool, counter]);
+            limit.label = label(&[server, policy, tool, counter]);
             // These scopes have the same counter on every server.
             let server = if matches!(limit.scope, Scope::All | Scope::Caller) {
                 "*"
@@ -54,7 +70,7 @@ impl Policy {
             };
             let parts = IdentityParts {
                 server,
-                policy: &self.name,
+                policy,
                 tool,
                 counter,
                 scope: limit.scope,
@@ -69,10 +85,6 @@ impl Policy {
             let is_fixed = matches!(limit.scope, Scope::Server | Scope::All) && !limit.has_key;
             let key = is_fixed.then(|| counter_key(&self.secret, limit.identity, server, None));
             self.fixed_keys.push(key);
-        }
-        for section in self.resources.iter_mut().chain(&mut self.prompts) {
-            section.move_to(server);
-            self.limits.extend_from_slice(&section.limits);
         }
     }
 }
@@ -124,22 +136,24 @@ prompts: { default: deny, names: { c: { limits: [{ counter: own, window: hour, m
         };
         let own_parts = |policy: &Policy| {
             let parts = [policy, policy.prompts.as_deref().unwrap()];
-            format!(
-                "{:?}",
-                parts.map(|own| (
-                    &own.server,
+            let parts = parts.map(|own| {
+                let rules = own.rules().next().unwrap();
+                (
+                    &rules.server,
                     &own.revision,
                     &own.limits,
-                    &own.fixed_keys,
-                    &own.postures
-                ))
-            )
+                    &rules.fixed_keys,
+                    &rules.postures,
+                )
+            });
+            format!("{parts:?}")
         };
         for (from, to) in [("one", "other"), ("one", "excepted"), ("excepted", "one")] {
             let first = compiled(from);
             let second = first.for_server(to, &source, &baseline);
             assert_eq!(own_parts(&second), own_parts(&compiled(to)));
             assert_eq!(second.limits.len(), 5);
+            let [first, second] = [&first, &second].map(|own| own.rules().next().unwrap());
             assert!(Arc::ptr_eq(&first.tools, &second.tools));
             assert!(Arc::ptr_eq(&first.entry_guards, &second.entry_guards));
         }

@@ -76,7 +76,6 @@ impl DirectoryQuota {
         *lock(&self.locked) = None;
         let mut directories = lock(&self.directories);
         directories.clear();
-        // The first policy lists the limits of all, so the later ones correct it.
         for own in policy.each() {
             let directory = own.counted_in.as_ref().unwrap_or(&self.directory);
             for limit in own.limits.iter().filter(|own| own.kind != Kind::InFlight) {
