@@ -5,6 +5,7 @@
 
 #[macro_use]
 mod terminal;
+mod yaml_edit;
 
 pub mod admin;
 pub mod cli;

@@ -6,7 +6,6 @@ mod revoke;
 mod setup;
 mod stored;
 mod wrap;
-mod yaml;
 
 pub use super::protect::{ProtectArgs, run as protect};
 

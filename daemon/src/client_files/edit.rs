@@ -4,11 +4,11 @@ use super::{
     clients::Format,
     document::{Document, Entry, members},
 };
-use crate::config;
-use anyhow::{Context as _, ensure};
+use crate::yaml_edit::{self, Step, value};
+use anyhow::Context as _;
 use jsonc_parser::{ast, common::Ranged as _, parse_to_ast};
 use serde::Serialize as _;
-use serde_json::{Value, json};
+use serde_json::Value;
 use std::{collections::HashMap, ops::Range};
 use toml_edit::{Decor, DocumentMut, Item, TableLike, ser::ValueSerializer};
 
@@ -43,51 +43,17 @@ fn replace_in_json(file: &Document, new: &Replacements<'_>) -> anyhow::Result<St
     Ok(splice(text, edits))
 }
 
-/// An entry is the line of its name, and the lines below it that are indented further.
 fn replace_in_yaml(file: &Document, new: &Replacements<'_>) -> anyhow::Result<String> {
-    let text = &file.text;
-    let line_end = if text.contains("\r\n") { "\r\n" } else { "\n" };
-    let mut lines: Vec<String> = text.split_inclusive('\n').map(str::to_owned).collect();
-    let is_content = |line: &str| !line.trim().is_empty() && !line.trim_start().starts_with('#');
-    for (entry, value) in new {
-        let at = entry.at.map_or(0, |at| at.line as usize).saturating_sub(1);
-        let Some([first, rest @ ..]) = lines.get_mut(at..) else {
-            continue;
-        };
-        let indent = indentation(first).to_owned();
-        let is_inside = |line: &str| indentation(line).len() > indent.len();
-        let end = rest
-            .iter()
-            .position(|line| is_content(line) && !is_inside(line))
-            .unwrap_or(rest.len());
-        let last = rest[..end]
-            .iter()
-            .rposition(|line| is_inside(line) && !line.trim().is_empty());
-        rest[..last.map_or(0, |last| last + 1)].fill(String::new());
-        let block = config::yaml(&json!({ &entry.name: file.origin.app.own_shape(value) }));
-        *first = block
-            .lines()
-            .flat_map(|line| [&*indent, line, line_end])
-            .collect();
-    }
-    let changed = lines.concat();
-    let new: HashMap<_, _> = new
-        .iter()
-        .map(|(entry, value)| (&entry.keys, value))
-        .collect();
-    let expected = file
-        .entries
-        .iter()
-        .map(|entry| new.get(&entry.keys).copied().unwrap_or(&entry.value));
-    ensure!(
-        file.with_text(&changed).is_ok_and(|found| found
-            .entries
-            .iter()
-            .map(|entry| &entry.value)
-            .eq(expected)),
-        "its entries cannot be changed one by one: begin each on a line of its own, without anchors or braces around them"
-    );
-    Ok(changed)
+    yaml_edit::edit(&file.text, |document| {
+        for (entry, value) in new {
+            let path: Vec<Step<'_>> = entry.keys.iter().map(|key| Step::Name(key)).collect();
+            let new = value::of_json(&file.origin.app.own_shape(value));
+            document.set_block(&path, new).context(
+                "its entries cannot be changed one by one: begin each on a line of its own, without anchors",
+            )?;
+        }
+        Ok(())
+    })
 }
 
 /// With a `backup`, the new entries are those that it has, and their keys get its layout.

@@ -1,21 +1,18 @@
 //! A grant's entry in a file, and edits of it that leave the file's other bytes as they are.
-//!
-//! An edit is made on the text, and counts only if the result reads as the intended document. So a
-//! layout that is not foreseen here, or an anchor, makes it fail and damages nothing.
 
 use super::raw;
-use crate::file;
+use crate::{
+    file,
+    yaml_edit::{self, Step, Text, value},
+};
 use anyhow::{Context as _, ensure};
 use platform::{atomic_file::AtomicFile, sys};
-use proto::doc::{self, Node, Pos};
+use proto::doc::{self, Pos};
 use serde_json::{Value, json};
 use std::{fmt, io::Write as _, path::Path, sync::Mutex};
 
 /// Begins the comment that stays in the place of an entry. Later imports read it.
 const MOVED: &str = "# Moved into the gateway (see `tollgate grant list`). It was: ";
-/// Most closing braces that are tried as the end of an entry in flow style.
-const BRACES_MAX: usize = 16;
-const UNFIT: &str = "its layout cannot be edited safely";
 
 #[derive(Debug)]
 pub(crate) struct GrantEntry {
@@ -68,45 +65,42 @@ pub(crate) fn rewrite(
 
 /// The text without a grant's entry, which must still be what was `loaded`.
 pub(crate) fn remove(text: &str, id: &str, loaded: &str) -> anyhow::Result<String> {
-    let (rest, mut grants) = read(text).context("the file has errors")?;
+    let grants = read(text).context("the file has errors")?;
     let Some(index) = grants.iter().position(|grant| grant.id.value == id) else {
         return Ok(text.to_owned());
     };
-    let grant = grants.remove(index);
+    let grant = &grants[index];
     ensure!(
-        written(&grant) == loaded,
+        written(grant) == loaded,
         "the entry has an edit that is not in force"
     );
-    let at = offset(text, grant.id.at).context(UNFIT)?;
     let note = json!({ "id": id, "label": grant.label, "servers": grant.servers });
-    let block = without_block(text, at, &format!("{MOVED}{note}"));
-    let mut edits = block.into_iter().chain(without_braces(text, at));
-    edits
-        .find(|edited| reads_as(edited, &rest, &grants))
-        .context(UNFIT)
+    yaml_edit::edit(text, |document| {
+        Ok(document.comment_out(list_in(document), index, &format!("{MOVED}{note}"))?)
+    })
 }
 
-/// The text with `revoked: true` before the `id` of each of these grants.
+/// The text with `revoked: true` in each of these grants.
 pub(crate) fn revoke(text: &str, ids: &[&str]) -> anyhow::Result<String> {
-    let (rest, mut grants) = read(text).context("the file has errors")?;
-    let mut edited = text.to_owned();
-    for grant in grants.iter_mut().rev() {
-        if grant.revoked || !ids.contains(&grant.id.as_str()) {
-            continue;
+    let grants = read(text).context("the file has errors")?;
+    yaml_edit::edit(text, |document| {
+        for (index, grant) in grants.iter().enumerate() {
+            if !grant.revoked && ids.contains(&grant.id.as_str()) {
+                let key = [Step::Item(index), Step::Field("revoked")];
+                let path = [list_in(document), &key].concat();
+                document.set(&path, value::node(doc::Value::Bool(true)))?;
+            }
         }
-        grant.revoked = true;
-        let at = offset(text, grant.id.at).context(UNFIT)?;
-        let key = text[..at].rfind("id").context(UNFIT)?;
-        let key = text[..key].trim_end_matches('"').len();
-        if text[..key].trim_end().ends_with(['{', ',']) {
-            edited.insert_str(key, "\"revoked\": true, ");
-        } else {
-            let indent = " ".repeat(key - line_start(text, key));
-            edited.insert_str(key, &format!("revoked: true{}{indent}", line_end(text)));
-        }
+        Ok(())
+    })
+}
+
+/// The way to the grants: a configuration has a section of them, and a file of grants only a list.
+fn list_in(document: &Text) -> &'static [Step<'static>] {
+    match document.root.value {
+        doc::Value::Map(_) => &[Step::Field("grants")],
+        _ => &[],
     }
-    ensure!(reads_as(&edited, &rest, &grants), UNFIT);
-    Ok(edited)
 }
 
 /// The `id`, `label` and `servers` that the removed entries of a file had.
@@ -119,88 +113,15 @@ pub(crate) fn moved(text: &str) -> Vec<Value> {
         .collect()
 }
 
-/// The other sections and the grants of a configuration, or of a file of grants.
-pub(crate) fn read(text: &str) -> Option<(Value, Vec<raw::Grant>)> {
+/// The grants of a configuration, or of a file of grants.
+pub(crate) fn read(text: &str) -> Option<Vec<raw::Grant>> {
     let root = doc::parse(text).ok()?;
-    let grants = |list: &Node| doc::from_node::<Option<Vec<raw::Grant>>>(list).ok();
-    let (rest, grants) = match doc::from_node(&root).ok()? {
-        Value::Object(mut sections) => {
-            sections.remove("grants");
-            (
-                sections.into(),
-                root.child("grants").map_or(Some(None), grants)?,
-            )
-        }
-        _ => (Value::Null, grants(&root)?),
+    let list = match root.value {
+        doc::Value::Map(_) => root.child("grants"),
+        _ => Some(&root),
     };
-    Some((rest, grants.unwrap_or_default()))
-}
-
-fn reads_as(text: &str, rest: &Value, grants: &[raw::Grant]) -> bool {
-    read(text).is_some_and(|(own_rest, own)| {
-        own_rest == *rest && own.iter().map(written).eq(grants.iter().map(written))
-    })
-}
-
-/// Puts a note in the place of the list item around `at`. Lines that are only comments stay.
-fn without_block(text: &str, at: usize, note: &str) -> Option<String> {
-    let depth = |line: &str| line.len() - line.trim_start_matches(' ').len();
-    let own = line_start(text, at);
-    let mut start = own;
-    let is_item = |start: usize| {
-        let line = &text[start..];
-        line[depth(line)..].starts_with('-') && (start == own || depth(line) < depth(&text[own..]))
-    };
-    while !is_item(start) {
-        start = line_start(text, start.checked_sub(1)?);
-    }
-    let indent = depth(&text[start..]);
-    let mut edited = format!("{}{note}{}", &text[..start + indent], line_end(text));
-    let mut is_inside = true;
-    for line in text[start..].split_inclusive('\n').skip(1) {
-        let has_content = !line.trim().is_empty() && !line.trim_start().starts_with('#');
-        is_inside &= !has_content || depth(line) > indent;
-        if !is_inside || !has_content {
-            edited += line;
-        }
-    }
-    Some(edited)
-}
-
-/// The texts that may be this one without the mapping in flow style around `at`.
-fn without_braces(text: &str, at: usize) -> impl Iterator<Item = String> {
-    let mut depth = 0;
-    let start = text[..at].rfind(|c| {
-        depth += i32::from(c == '}') - i32::from(c == '{');
-        depth < 0
-    });
-    let ends = text[at..].match_indices('}').take(BRACES_MAX);
-    ends.filter_map(move |(end, _)| {
-        let before = &text[..start?];
-        let after = &text[at + end + 1..];
-        Some(match after.trim_start().strip_prefix(',') {
-            Some(after) => format!("{before}{}", after.trim_start()),
-            None => format!("{}{after}", before.trim_end().trim_end_matches(',')),
-        })
-    })
-}
-
-fn offset(text: &str, at: Pos) -> Option<usize> {
-    let mark = text.len() - text.trim_start_matches('\u{feff}').len();
-    let lines = text
-        .split_inclusive('\n')
-        .take((at.line as usize).checked_sub(1)?);
-    let line = lines.map(str::len).sum::<usize>().max(mark);
-    let column = (at.column as usize).checked_sub(1)?;
-    Some(line + text[line..].char_indices().nth(column)?.0)
-}
-
-fn line_start(text: &str, at: usize) -> usize {
-    text[..at].rfind('\n').map_or(0, |end| end + 1)
-}
-
-fn line_end(text: &str) -> &'static str {
-    if text.contains("\r\n") { "\r\n" } else { "\n" }
+    let grants = list.map_or(Ok(None), doc::from_node::<Option<Vec<raw::Grant>>>);
+    Some(grants.ok()?.unwrap_or_default())
 }
 
 #[cfg(test)]
@@ -208,7 +129,7 @@ mod tests {
     use super::*;
 
     fn without_a(text: &str) -> anyhow::Result<String> {
-        let grants = read(text).unwrap().1;
+        let grants = read(text).unwrap();
         let grant = grants.iter().find(|grant| grant.id.value == "a");
         remove(text, "a", &written(grant.unwrap()))
     }
@@ -225,7 +146,11 @@ mod tests {
                 "\u{feff}grants:\r\n- access:\r\n  - x\r\n  id: a\r\n  servers: {s: p}\r\nx: 1\r\n",
                 "\u{feff}grants:\r\nNOTE\r\nx: 1\r\n",
             ),
-            ("- { id: a, servers: { s: p } }", "NOTE\n"),
+            ("- { id: a, servers: { s: p } }", "NOTE"),
+            (
+                "grants:\n- { id: a, servers: { s: p } }\nx: 1",
+                "grants:\nNOTE\nx: 1",
+            ),
             (
                 "grants: [{ id: a, servers: {} }, { id: b }]",
                 "grants: [{ id: b }]",
@@ -238,7 +163,7 @@ mod tests {
             let edited = without_a(text).unwrap();
             assert_eq!(edited, left.replace("NOTE", &note));
             assert_eq!(moved(&edited).len(), left.matches("NOTE").count());
-            let grants = read(&revoke(text, &["a"]).unwrap()).unwrap().1;
+            let grants = read(&revoke(text, &["a"]).unwrap()).unwrap();
             assert!(
                 grants
                     .iter()
@@ -253,7 +178,7 @@ mod tests {
         assert!(
             without_a("- id: a\n  servers: &all { s: p }\n- id: b\n  servers: *all\n").is_err()
         );
-        let loaded = written(&read("- id: a\n").unwrap().1[0]);
+        let loaded = written(&read("- id: a\n").unwrap()[0]);
         assert!(remove("- id: a\n  revoked: true\n", "a", &loaded).is_err());
     }
 }

@@ -5,7 +5,7 @@
 //! text ──PolicyForm::read──► Row, Standing ──a person──► Row ──write──► text ──load, compare──► PolicyForm
 //! ```
 //!
-//! `write` turns a changed `row` into edits, which `text` makes with the help of `span` and `value`. Only the native
+//! `write` turns a changed `row` into edits, which `yaml_edit` makes. Only the native
 //! format is edited; `convert` translates the others. `arguments` reads a tool's schema, `draft` writes a first policy
 //! for a server, `recorded_use` one from the audit trail, and `merge` joins two people's changes.
 //!
@@ -22,11 +22,8 @@ pub mod recorded_use;
 mod row;
 mod section;
 mod setting;
-mod span;
 mod switch;
-mod text;
 mod top_list;
-mod value;
 mod write;
 
 pub use arguments::{Argument, Kind, arguments};
@@ -37,13 +34,15 @@ pub use setting::SettingKey;
 pub use top_list::TopList;
 pub use write::{Field, Refusal};
 
+use crate::yaml_edit::{
+    self as text, Text,
+    value::{self, items},
+};
 use proto::{
     doc::{self, Node, Problem},
     policy::{self, Dialect, Glob, Loaded, Names, ir},
 };
 use std::sync::Arc;
-use text::Text;
-use value::items;
 
 /// Most patterns that are named below one row.
 const PATTERN_NOTES_MAX: usize = 8;

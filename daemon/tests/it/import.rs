@@ -128,7 +128,7 @@ fn new_entries_join_and_later_changes_stay() {
     );
     let grants = &project.json("tollgate.yaml")["grants"];
     assert_eq!(
-        (&grants[0]["servers"], &grants[1]),
+        (&grants[1]["servers"], &grants[0]),
         (&json!({ "b": "allow-all" }), &first["grants"][0])
     );
     assert!(project.read("tollgate.yaml").ends_with("# mine\n"));

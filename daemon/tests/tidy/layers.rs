@@ -19,6 +19,7 @@ const MODULES: &[(&str, &[&str])] = &[
     ("control", &["gateway"]),
     ("figures", &[]),
     ("config", &[]),
+    ("yaml_edit", &[]),
     ("terminal", &[]),
     ("front/wrap", &["cluster", "admit"]),
     ("front/downstream", &["policy", "upstream"]),

@@ -77,7 +77,7 @@ fn running_configs() -> Vec<PathBuf> {
 fn revoke(config: &Path, tokens: &mut Vec<UnusedToken<'_>>) -> anyhow::Result<()> {
     let text = read(config)?.unwrap_or_default();
     let moved = grant_entry::moved(&text);
-    let grants = grant_entry::read(&text).map(|(_, grants)| grants);
+    let grants = grant_entry::read(&text);
     let imported = grants
         .iter()
         .flatten()

@@ -18,7 +18,7 @@ use crate::{
 use anyhow::{Context as _, anyhow, ensure};
 use platform::sys::{group_of, mode_of};
 use proto::{
-    doc::{self, Node},
+    doc,
     grant::{IMPORTED_FROM, encode_token},
 };
 use serde_json::{Map, Value, json};
@@ -55,7 +55,6 @@ pub(super) struct Setup {
     service_group: Option<u32>,
     text: String,
     stored: Option<StoredResources>,
-    root: Node,
     known: Value,
     /// The positions of its grants, by their labels and by the hashes of their tokens.
     known_grants: HashMap<String, Vec<usize>>,
@@ -131,7 +130,6 @@ impl Setup {
                 .then(|| StoredResources::of(&out.join(CONFIG)))
                 .flatten(),
             text,
-            root,
             known,
             known_grants,
             moved,

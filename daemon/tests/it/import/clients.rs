@@ -198,9 +198,18 @@ fn gooses_extensions_move_and_the_rest_of_its_file_stays() {
     assert_eq!(project.json(GOOSE), expected);
 
     project.write(GOOSE, "extensions: { new: { type: stdio, cmd: cat } }\n");
+    project.import(&[GOOSE, "--write"]).unwrap();
+    let entry = &project.json(GOOSE)["extensions"]["new"];
+    assert!(
+        entry["uri"].is_string() && entry["cmd"].is_null(),
+        "{entry}"
+    );
+
+    let shared = "extensions:\n  one: &same { type: stdio, cmd: cat }\n  other: *same\n";
+    project.write(GOOSE, shared);
     assert_says(
         &project.import(&[GOOSE, "--write"]).unwrap_err(),
-        "on a line of its own",
+        "without anchors",
     );
 }
 

@@ -16,7 +16,11 @@ fn a_failed_import_leaves_every_file_as_it_was() {
             "log: { level: 5, x: 1 }\n",
             "tollgate.yaml:1:",
         ),
-        ("out/tollgate.yaml", "grants: []\n", "on a line of its own"),
+        (
+            "out/tollgate.yaml",
+            "servers: &none {}\npolicies: *none\n",
+            "nothing can be added",
+        ),
         (
             ".mcp.json",
             "mcpServers: { a: { command: cat } }",

@@ -480,7 +480,7 @@ fn a_revocation_by_label_reaches_a_copy_that_is_not_active() {
 fn the_gateway_starts_without_the_masks_of_an_import() {
     let project = imported(&upstream().url());
     let config = project.read("tollgate.yaml");
-    let is_of_mask = |line: &&str| ["mask:", "- find:", "- secrets"].contains(&line.trim());
+    let is_of_mask = |line: &&str| ["mask:", "- find: [secrets]"].contains(&line.trim());
     let kept = config
         .split_inclusive('\n')
         .filter(|line| !is_of_mask(line));

@@ -6,15 +6,15 @@ use crate::{
         import::{
             changes::{Access, Changes, not_a_link},
             git::Ignored,
-            yaml,
         },
         unusable,
     },
     config,
+    yaml_edit::{self, Step, Text, value},
 };
-use anyhow::{Context as _, ensure};
-use proto::{doc, grant::is_imported};
-use serde_json::{Value, json};
+use anyhow::Context as _;
+use proto::grant::is_imported;
+use serde_json::json;
 
 impl Setup {
     pub(in crate::cli::import) fn is_changed(&self) -> bool {
@@ -101,46 +101,51 @@ impl Setup {
     }
 
     fn edited(&self) -> anyhow::Result<String> {
-        let grants = match self.root.child("grants").map(|grants| &grants.value) {
-            Some(doc::Value::List(grants)) => &grants[..],
-            _ => &[],
-        };
-        let (mut names, mut expected) = (Vec::new(), self.known.clone());
+        yaml_edit::edit(&self.text, |document| self.edit(document))
+    }
+
+    fn edit(&self, document: &mut Text) -> anyhow::Result<()> {
+        let grants = Step::Field("grants");
         for ((at, server), policy) in &self.attached {
-            let node = grants.get(*at).and_then(|grant| grant.child("servers"));
-            names.extend(node.and_then(|all| Some((all.child(server)?, policy.as_str()))));
-            expected["grants"][at]["servers"][server] = json!(policy);
+            let path = [
+                grants,
+                Step::Item(*at),
+                Step::Field("servers"),
+                Step::Name(server),
+            ];
+            let place = document.get(&path).map(|node| node.at).unwrap_or_default();
+            document
+                .set(&path, value::text(policy))
+                .with_context(|| format!("{place}: write the name of the policy there yourself"))?;
         }
-        let mut text = yaml::rename(&self.text, &names)?;
-        if let Some((node, _)) = names.first() {
-            // With an anchor, other grants would change too.
-            let found = doc::parse(&text).and_then(|root| doc::from_node::<Value>(&root));
-            ensure!(
-                found.is_ok_and(|found| found == expected),
-                "{}: write the name of the policy there yourself",
-                node.at
-            );
+        for at in &self.without_client {
+            let path = [grants, Step::Item(*at), Step::Field("client")];
+            // A grant works without its `client`, so an entry that cannot be edited stays as it is.
+            let _ = document.set(&path, value::text(&self.client));
         }
-        let ids = self.without_client.iter();
-        let ids = Vec::from_iter(ids.filter_map(|at| grants.get(*at)?.child("id")));
-        text = yaml::add_below_ids(&text, &ids, "client", &self.client);
+        let mut baseline = json!({});
         if self.adds_baseline() {
-            let mut baseline = allow_all()["all_tools"].take();
+            baseline = allow_all()["all_tools"].take();
             if self.is_new {
                 baseline["audit_args"] = true.into();
             }
-            yaml::add_to_section(&mut text, "baseline", false, &baseline)?;
         }
         for (section, new) in [
+            ("baseline", baseline),
             ("servers", json!(self.servers)),
             ("policies", json!(self.policies)),
             ("grants", json!(self.grants)),
         ] {
-            if new != json!({}) && new != json!([]) {
-                let exists = self.known.get(section).is_some();
-                yaml::add_to_section(&mut text, section, exists, &new)?;
-            }
+            let new = value::of_json(&new);
+            let path = [Step::Field(section)];
+            let added = if document.get(&path).is_some() || value::members(&new).is_empty() {
+                document.extend(&path, new, &[])
+            } else {
+                // The empty comment is a blank line above the new section.
+                document.extend(&[], value::map([(section, new)]), &[String::new()])
+            };
+            added.with_context(|| format!("nothing can be added to `{section}`"))?;
         }
-        Ok(text)
+        Ok(())
     }
 }

@@ -1,4 +1,4 @@
-//! Values that the form puts into a document, and how they are written in YAML and JSON.
+//! Values that are put into a document, and how they are written in YAML and JSON.
 
 use proto::{
     doc::{self, Entry, Node, Pos, Value},
@@ -9,7 +9,7 @@ use proto::{
 const LINE_BYTES_MAX: usize = 16 << 10;
 
 /// Reads a list or mapping that was typed as one line of YAML.
-pub(super) fn parse_line(line: &str) -> Result<Node, String> {
+pub(crate) fn parse_line(line: &str) -> Result<Node, String> {
     if line.len() > LINE_BYTES_MAX || line.contains(['\n', '\r']) {
         return Err("A field has one line of at most 16 KiB: change this in the text.".to_owned());
     }
@@ -22,26 +22,26 @@ pub(super) fn parse_line(line: &str) -> Result<Node, String> {
         .ok_or_else(|| "Enter a value.".to_owned())
 }
 
-pub(super) fn node(value: Value) -> Node {
+pub(crate) fn node(value: Value) -> Node {
     Node {
         at: Pos::default(),
         value,
     }
 }
 
-pub(super) fn text(text: impl Into<String>) -> Node {
+pub(crate) fn text(text: impl Into<String>) -> Node {
     node(Value::String(text.into()))
 }
 
-pub(super) fn number(digits: impl ToString) -> Node {
+pub(crate) fn number(digits: impl ToString) -> Node {
     node(Value::Number(digits.to_string()))
 }
 
-pub(super) fn list(items: impl IntoIterator<Item = Node>) -> Node {
+pub(crate) fn list(items: impl IntoIterator<Item = Node>) -> Node {
     node(Value::List(items.into_iter().collect()))
 }
 
-pub(super) fn map<'k>(entries: impl IntoIterator<Item = (&'k str, Node)>) -> Node {
+pub(crate) fn map<'k>(entries: impl IntoIterator<Item = (&'k str, Node)>) -> Node {
     let entries = entries.into_iter().map(|(key, value)| Entry {
         key: key.to_owned(),
         key_at: Pos::default(),
@@ -50,8 +50,20 @@ pub(super) fn map<'k>(entries: impl IntoIterator<Item = (&'k str, Node)>) -> Nod
     node(Value::Map(entries.collect()))
 }
 
+pub(crate) fn of_json(json: &serde_json::Value) -> Node {
+    use serde_json::Value as Json;
+    match json {
+        Json::Null => node(Value::Null),
+        Json::Bool(is) => node(Value::Bool(*is)),
+        Json::Number(digits) => number(digits),
+        Json::String(words) => text(words),
+        Json::Array(items) => list(items.iter().map(of_json)),
+        Json::Object(entries) => map(entries.iter().map(|(key, own)| (&**key, of_json(own)))),
+    }
+}
+
 /// A mapping with this one member, or without a key a list.
-pub(super) fn around(key: Option<&str>, member: Node) -> Node {
+pub(crate) fn around(key: Option<&str>, member: Node) -> Node {
     match key {
         Some(key) => map([(key, member)]),
         None => list([member]),
@@ -59,7 +71,7 @@ pub(super) fn around(key: Option<&str>, member: Node) -> Node {
 }
 
 /// The items of a list; none for another value or for none.
-pub(super) fn items(node: Option<&Node>) -> &[Node] {
+pub(crate) fn items(node: Option<&Node>) -> &[Node] {
     match node.map(|node| &node.value) {
         Some(Value::List(items)) => items,
         _ => &[],
@@ -67,7 +79,7 @@ pub(super) fn items(node: Option<&Node>) -> &[Node] {
 }
 
 /// The items of a key that takes a list or a single value.
-pub(super) fn one_or_many(node: Option<&Node>) -> &[Node] {
+pub(crate) fn one_or_many(node: Option<&Node>) -> &[Node] {
     match node {
         Some(one) if !matches!(one.value, Value::List(_)) => std::slice::from_ref(one),
         list => items(list),
@@ -75,7 +87,7 @@ pub(super) fn one_or_many(node: Option<&Node>) -> &[Node] {
 }
 
 /// The members of a list or mapping, each with its key.
-pub(super) fn members(node: &Node) -> Vec<(Option<&str>, &Node)> {
+pub(crate) fn members(node: &Node) -> Vec<(Option<&str>, &Node)> {
     match &node.value {
         Value::List(items) => items.iter().map(|item| (None, item)).collect(),
         Value::Map(entries) => entries.iter().map(|e| (Some(&*e.key), &e.value)).collect(),
@@ -84,7 +96,7 @@ pub(super) fn members(node: &Node) -> Vec<(Option<&str>, &Node)> {
 }
 
 /// The members of a list or mapping as one text.
-pub(super) fn joined(
+pub(crate) fn joined(
     node: &Node,
     between: &str,
     each: impl Fn(Option<&str>, &Node) -> String,
@@ -96,7 +108,7 @@ pub(super) fn joined(
 }
 
 /// Whether two values are equal, wherever they are written.
-pub(super) fn same(a: &Node, b: &Node) -> bool {
+pub(crate) fn same(a: &Node, b: &Node) -> bool {
     match (&a.value, &b.value) {
         (Value::List(a), Value::List(b)) => {
             a.len() == b.len() && a.iter().zip(b).all(|(a, b)| same(a, b))
@@ -110,31 +122,31 @@ pub(super) fn same(a: &Node, b: &Node) -> bool {
 }
 
 /// A whole document in YAML.
-pub(super) fn yaml(root: &Node) -> String {
+pub(crate) fn yaml(root: &Node) -> String {
     joined(root, "\n", |key, value| Style::YAML.block(key, value, "")) + "\n"
 }
 
 /// A text in double quotes, which JSON and YAML read alike.
-pub(super) fn quoted(text: &str) -> String {
+pub(crate) fn quoted(text: &str) -> String {
     printable::json(&serde_json::Value::from(text).to_string()).into_owned()
 }
 
 /// How a document writes its values.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Style<'a> {
+pub(crate) struct Style<'a> {
     pub json: bool,
     /// One level of indentation.
     pub step: &'a str,
 }
 
 impl Style<'_> {
-    pub(super) const YAML: Style<'static> = Style {
+    pub(crate) const YAML: Style<'static> = Style {
         json: false,
         step: "  ",
     };
 
     /// A member of a block collection, with `indent` before each of its lines.
-    pub(super) fn block(self, key: Option<&str>, value: &Node, indent: &str) -> String {
+    pub(crate) fn block(self, key: Option<&str>, value: &Node, indent: &str) -> String {
         let lines = |indent: &str| joined(value, "\n", |key, value| self.block(key, value, indent));
         match key {
             Some(name)
@@ -154,7 +166,7 @@ impl Style<'_> {
     }
 
     /// A member of a flow collection that begins at `indent`, on as many lines as it needs.
-    pub(super) fn flow(self, key: Option<&str>, value: &Node, indent: &str) -> String {
+    pub(crate) fn flow(self, key: Option<&str>, value: &Node, indent: &str) -> String {
         if is_short(value) {
             return self.line(key, value);
         }
@@ -169,7 +181,7 @@ impl Style<'_> {
     }
 
     /// A member on one line.
-    pub(super) fn line(self, key: Option<&str>, value: &Node) -> String {
+    pub(crate) fn line(self, key: Option<&str>, value: &Node) -> String {
         let inner = joined(value, ", ", |key, value| self.line(key, value));
         let value = match &value.value {
             Value::Null => "null".to_owned(),

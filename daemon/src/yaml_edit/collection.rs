@@ -1,241 +1,34 @@
-//! Changes one value of a document in YAML or JSON, and leaves its other bytes as they are.
-//!
-//! Each change is made twice, in the text and in the tree that was read from it. It counts only if the new text reads
-//! as the new tree.
+//! Works out which parts of a text to replace so that a list or mapping gains, loses or changes a
+//! member, in the style in which the document is written.
 
 use super::{
+    Obstacle, Splices, Step, Text, index, member,
     span::Source,
-    value::{self, Style, joined, members, same},
+    value::{Style, joined, members},
 };
-use proto::doc::{self, Node, Pos, Value};
-use std::ops::Range;
-
-/// One step on the way to a value.
-#[derive(Clone, Copy, Debug)]
-pub(super) enum Step<'a> {
-    /// A key of the format, in any case.
-    Field(&'a str),
-    /// A tool's name.
-    Name(&'a str),
-    Item(usize),
-}
-
-/// Why the text was left as it is.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Obstacle {
-    /// An alias repeats the value.
-    Shared,
-    Layout,
-}
-
-/// A text, and the tree that it reads as.
-#[derive(Clone, Debug)]
-pub(super) struct Text {
-    pub text: String,
-    pub root: Node,
-}
-
-type Splices = Vec<(Range<usize>, String)>;
-
-impl Text {
-    pub(super) fn get(&self, path: &[Step<'_>]) -> Option<&Node> {
-        (path.iter()).try_fold(&self.root, |node, step| member(node, index(node, *step)?))
-    }
-
-    /// Gives a key this value, and adds the key if it is missing.
-    pub(super) fn set(&mut self, path: &[Step<'_>], new: Node) -> Result<(), Obstacle> {
-        let (last, parent) = path.split_last().ok_or(Obstacle::Layout)?;
-        let Some(old) = self.get(path) else {
-            return self.add(parent, key(*last), new);
-        };
-        if same(old, &new) {
-            return Ok(());
-        }
-        let at = self.get(parent).and_then(|node| index(node, *last));
-        let at = at.ok_or(Obstacle::Layout)?;
-        let splices = Collection::at(self, parent)?.replace(at, &new);
-        self.commit(splices, path, |node| *node = new)
-    }
-
-    /// Like [`Self::set`], but if only one member of the value changes, comes or goes, the others keep their layout and comments.
-    pub(super) fn patch(&mut self, path: &[Step<'_>], new: &Node) -> Result<(), Obstacle> {
-        let Some(old) = self
-            .get(path)
-            .filter(|old| old.kind() == new.kind())
-            .cloned()
-        else {
-            return self.set(path, new.clone());
-        };
-        let [before, after] = [&old, new].map(members);
-        let is_same =
-            |a: usize, b: usize| before[a].0 == after[b].0 && same(before[a].1, after[b].1);
-        let shorter = before.len().min(after.len());
-        let head = (0..shorter).take_while(|at| is_same(*at, *at)).count();
-        let tail = (1..=shorter - head)
-            .take_while(|back| is_same(before.len() - back, after.len() - back))
-            .count();
-        let step = before
-            .get(head)
-            .and_then(|(key, _)| *key)
-            .map_or(Step::Item(head), Step::Name);
-        let inner = [path, &[step]].concat();
-        let patched = match (
-            &before[head..before.len() - tail],
-            &after[head..after.len() - tail],
-        ) {
-            ([(old_key, _)], [(key, member)]) if old_key == key => self.patch(&inner, member),
-            ([], [(key, member)]) if tail == 0 => self.add(path, *key, (*member).clone()),
-            ([_], []) => self.remove(&inner),
-            _ => Err(Obstacle::Layout),
-        };
-        patched.or_else(|_| self.set(path, new.clone()))
-    }
-
-    /// Adds a last member, and whatever is missing on the way to its collection.
-    pub(super) fn add(
-        &mut self,
-        path: &[Step<'_>],
-        name: Option<&str>,
-        new: Node,
-    ) -> Result<(), Obstacle> {
-        self.extend(path, value::around(name, new), &[])
-    }
-
-    /// The same for all members of a list or mapping, below these comments.
-    pub(super) fn extend(
-        &mut self,
-        path: &[Step<'_>],
-        more: Node,
-        comments: &[String],
-    ) -> Result<(), Obstacle> {
-        let Some((name, _)) = members(&more).first().copied() else {
-            return Ok(());
-        };
-        if self.get(path).is_none() {
-            if comments.is_empty() {
-                return self.set(path, more);
-            }
-            self.set(path, name.map_or(value::list([]), |_| value::map([])))?;
-        }
-        let splices = Collection::at(self, path)?.add(&more, comments);
-        self.commit(splices, path, |node| match (&mut node.value, more.value) {
-            (Value::Map(entries), Value::Map(more)) => entries.extend(more),
-            (Value::List(items), Value::List(more)) => items.extend(more),
-            _ => {}
-        })
-    }
-
-    pub(super) fn remove(&mut self, path: &[Step<'_>]) -> Result<(), Obstacle> {
-        self.cut(path, false).map(drop)
-    }
-
-    /// Removes a member that moves elsewhere, and returns the comments that go with it.
-    pub(super) fn take(&mut self, path: &[Step<'_>]) -> Result<Vec<String>, Obstacle> {
-        self.cut(path, true)
-    }
-
-    fn cut(&mut self, path: &[Step<'_>], moves: bool) -> Result<Vec<String>, Obstacle> {
-        let (last, parent) = path.split_last().ok_or(Obstacle::Layout)?;
-        let Some(at) = self.get(parent).and_then(|node| index(node, *last)) else {
-            return Ok(Vec::new());
-        };
-        let collection = Collection::at(self, parent)?;
-        let mut comments = Vec::new();
-        let splices = match collection.open {
-            Some(open) => collection.remove_from_flow(open, at),
-            None => collection.remove_from_block(at, moves.then_some(&mut comments)),
-        };
-        self.commit(splices, parent, |node| match &mut node.value {
-            Value::Map(entries) => drop(entries.remove(at)),
-            Value::List(items) => drop(items.remove(at)),
-            _ => {}
-        })?;
-        Ok(comments)
-    }
-
-    fn commit(
-        &mut self,
-        splices: Option<Splices>,
-        path: &[Step<'_>],
-        change: impl FnOnce(&mut Node),
-    ) -> Result<(), Obstacle> {
-        let mut expected = self.root.clone();
-        let changed = path.iter().try_fold(&mut expected, |node, step| {
-            let at = index(node, *step)?;
-            match &mut node.value {
-                Value::Map(entries) => Some(&mut entries.get_mut(at)?.value),
-                Value::List(items) => items.get_mut(at),
-                _ => None,
-            }
-        });
-        change(changed.ok_or(Obstacle::Layout)?);
-        let text = splices.and_then(|splices| spliced(&self.text, splices));
-        let text = text.ok_or(Obstacle::Layout)?;
-        match doc::read(&text) {
-            Ok(read) if same(&read.root, &expected) => {
-                (self.text, self.root) = (text, read.root);
-                Ok(())
-            }
-            _ => Err(Obstacle::Layout),
-        }
-    }
-}
-
-fn key(step: Step<'_>) -> Option<&str> {
-    match step {
-        Step::Field(key) | Step::Name(key) => Some(key),
-        Step::Item(_) => None,
-    }
-}
-
-fn index(node: &Node, step: Step<'_>) -> Option<usize> {
-    let mut keys = node.entries().iter().map(|entry| &entry.key);
-    match step {
-        Step::Field(field) => keys.position(|key| key.eq_ignore_ascii_case(field)),
-        Step::Name(name) => keys.position(|key| key == name),
-        Step::Item(at) => (at < value::items(Some(node)).len()).then_some(at),
-    }
-}
-
-fn member(node: &Node, at: usize) -> Option<&Node> {
-    let entry = node.entries().get(at).map(|entry| &entry.value);
-    entry.or_else(|| value::items(Some(node)).get(at))
-}
-
-/// Where a member's key is written, or the item itself. An alias has the position of its anchor.
-fn member_pos(node: &Node, at: usize) -> Option<Pos> {
-    let key = node.entries().get(at).map(|entry| entry.key_at);
-    key.or_else(|| Some(member(node, at)?.at))
-}
-
-fn spliced(text: &str, mut splices: Splices) -> Option<String> {
-    splices.sort_by_key(|(range, _)| range.start);
-    let (mut out, mut done) = (String::new(), 0);
-    for (range, new) in splices {
-        out.extend([text.get(done..range.start)?, &new]);
-        done = range.end;
-    }
-    Some(out + text.get(done..)?)
-}
+use proto::doc::{Node, Pos, Value};
 
 /// A list or mapping as it is written.
-struct Collection<'a> {
+pub(super) struct Collection<'a> {
     source: Source<'a>,
     style: Style<'a>,
     node: &'a Node,
     /// Where its key begins; none for an item and for the document.
     key: Option<usize>,
     /// Where its bracket is; none in block style.
-    open: Option<usize>,
+    pub open: Option<usize>,
     /// Whether the collection around it has brackets.
     in_flow: bool,
 }
 
 impl<'a> Collection<'a> {
-    fn at(text: &'a Text, path: &[Step<'_>]) -> Result<Self, Obstacle> {
+    pub(super) fn at(text: &'a Text, path: &[Step<'_>]) -> Result<Self, Obstacle> {
         let source = Source::new(&text.text);
         let bracket = |node: &Node| {
-            let at = source.offset(node.at);
+            // A list without indentation has the position of its first item, which may have brackets.
+            let at = source
+                .offset(node.at)
+                .filter(|_| member_pos(node, 0) != Some(node.at));
             at.filter(|at| source.rest(*at).starts_with(['{', '[']))
         };
         let (mut node, mut key, mut in_flow) = (&text.root, None, false);
@@ -250,7 +43,7 @@ impl<'a> Collection<'a> {
                 return Err(Obstacle::Shared);
             }
             in_flow = bracket(node).is_some();
-            key = self::key(*step).and_then(|_| source.offset(pos));
+            key = super::key(*step).and_then(|_| source.offset(pos));
             (node, last) = (inner, pos);
         }
         Ok(Self {
@@ -295,7 +88,7 @@ impl<'a> Collection<'a> {
         }
     }
 
-    fn replace(&self, at: usize, new: &Node) -> Option<Splices> {
+    pub(super) fn replace(&self, at: usize, new: &Node) -> Option<Splices> {
         let (start, value) = (self.start(at)?, self.value_start(at)?);
         let (end, in_flow) = (self.end(at)?, self.open.is_some());
         let line = self.style.line(None, new);
@@ -313,7 +106,26 @@ impl<'a> Collection<'a> {
         }
     }
 
-    fn add(&self, more: &Node, comments: &[String]) -> Option<Splices> {
+    /// Writes a member of a block mapping anew, on as many lines as it has values.
+    pub(super) fn replace_by_block(&self, at: usize, new: &Node) -> Option<Splices> {
+        let start = self
+            .start(at)
+            .filter(|start| self.source.begins_line(*start))?;
+        let key = &self.node.entries().get(at)?.key;
+        let block = self.style.block(Some(key), new, self.source.before(start));
+        Some(vec![(self.source.line_start(start)..self.end(at)?, block)])
+    }
+
+    /// Puts a comment in the place of a block's member. The comments within the member stay.
+    pub(super) fn replace_by_comment(&self, at: usize, comment: &str) -> Option<Splices> {
+        let (start, end) = (self.start(at)?, self.end(at)?);
+        let below = self.source.text.get(start..end)?.lines().skip(1);
+        let kept = below.filter(|line| line.trim_start().starts_with('#'));
+        let lines: Vec<&str> = [comment].into_iter().chain(kept).collect();
+        Some(vec![(start..end, lines.join("\n"))])
+    }
+
+    pub(super) fn add(&self, more: &Node, comments: &[String]) -> Option<Splices> {
         let source = &self.source;
         let block = |indent: &str| {
             let comments = comments.iter().map(|line| format!("\n{indent}{line}"));
@@ -322,8 +134,16 @@ impl<'a> Collection<'a> {
         };
         let spaces = |at: usize| " ".repeat(source.before(at).chars().count());
         match (self.open, self.count().checked_sub(1)) {
-            (None, last) => {
-                let (start, end) = (self.start(last?)?, self.end(last?)?);
+            // A key or a document without a value gets its first members.
+            (None, None) => {
+                let (end, indent) = match self.key {
+                    Some(key) => (source.line_end(key), spaces(key) + self.style.step),
+                    None => (source.text.trim_end().len(), String::new()),
+                };
+                Some(vec![(end..end, block(&indent))])
+            }
+            (None, Some(last)) => {
+                let (start, end) = (self.start(last)?, self.end(last)?);
                 Some(vec![(end..end, block(&spaces(start)))])
             }
             (Some(_), Some(last)) => self.add_to_flow(last, more),
@@ -379,7 +199,7 @@ impl<'a> Collection<'a> {
         self.source.rest(next).starts_with(',').then_some(next + 1)
     }
 
-    fn remove_from_flow(&self, open: usize, at: usize) -> Option<Splices> {
+    pub(super) fn remove_from_flow(&self, open: usize, at: usize) -> Option<Splices> {
         let source = &self.source;
         let (start, end) = (self.start(at)?, self.end(at)?);
         let comma = self.comma_end(end);
@@ -409,7 +229,11 @@ impl<'a> Collection<'a> {
         Some(splices)
     }
 
-    fn remove_from_block(&self, at: usize, comments: Option<&mut Vec<String>>) -> Option<Splices> {
+    pub(super) fn remove_from_block(
+        &self,
+        at: usize,
+        comments: Option<&mut Vec<String>>,
+    ) -> Option<Splices> {
         let source = &self.source;
         let (start, end, next) = (self.start(at)?, self.end(at)?, self.start(at + 1));
         if !source.begins_line(start) {
@@ -452,4 +276,10 @@ fn style<'a>(source: &Source<'a>, root: &Node) -> Style<'a> {
     });
     let step = steps.next().unwrap_or(Style::YAML.step);
     Style { json, step }
+}
+
+/// Where a member's key is written, or the item itself. An alias has the position of its anchor.
+fn member_pos(node: &Node, at: usize) -> Option<Pos> {
+    let key = node.entries().get(at).map(|entry| entry.key_at);
+    key.or_else(|| Some(member(node, at)?.at))
 }
