@@ -10,6 +10,9 @@ use tokio::{sync::oneshot, time::timeout};
 /// How long a reload may take.
 const RELOAD_WAIT: Duration = Duration::from_secs(30);
 
+/// The most warnings in a reply.
+const WARNINGS_MAX: usize = 20;
+
 /// The view manager carries out one reload after the other.
 pub(super) async fn reload_files(state: &AdminState) -> Result<Reloaded, AdminError> {
     let (reply, replied) = oneshot::channel();
@@ -25,6 +28,7 @@ pub(super) async fn reload_files(state: &AdminState) -> Result<Reloaded, AdminEr
         Ok(Some(Ok(revision))) => Ok(Reloaded {
             revision,
             needs_restart: state.reload_state.needs_restart(),
+            warnings: warnings(state),
         }),
         Ok(Some(Err(why))) => Err((StatusCode::UNPROCESSABLE_ENTITY, why)),
         Ok(None) => Err((
@@ -36,4 +40,15 @@ pub(super) async fn reload_files(state: &AdminState) -> Result<Reloaded, AdminEr
             "the reload takes too long: see the gateway's log messages".into(),
         )),
     }
+}
+
+fn warnings(state: &AdminState) -> Vec<String> {
+    let view = state.views.load();
+    let all = view.as_ref().map_or(&[][..], |view| &view.warnings);
+    let mut shown: Vec<String> = all.iter().take(WARNINGS_MAX).cloned().collect();
+    if all.len() > WARNINGS_MAX {
+        let more = all.len() - WARNINGS_MAX;
+        shown.push(format!("there are {more} more: see `tollgate status`"));
+    }
+    shown
 }

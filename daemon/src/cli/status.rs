@@ -152,6 +152,9 @@ pub(super) fn reload(args: &ReloadArgs) -> anyhow::Result<ExitCode> {
         }
         _ => error,
     })?;
+    for warning in &reloaded.warnings {
+        eprintln!("warning: {}", plain(warning));
+    }
     Ok(ExitCode::from(u8::from(!reloaded.needs_restart.is_empty())))
 }
 

@@ -131,10 +131,10 @@ impl Fleet {
         ))
     }
 
-    /// Fails with what the command has printed, unless that says that the files are in force.
-    pub fn reload(&self, node: usize) -> Result<(), String> {
+    /// Returns what the command has printed, as an error unless it says that the files are in force.
+    pub fn reload(&self, node: usize) -> Result<String, String> {
         let judged = poll(REAL_PATIENCE, || match self.operator(node).run("reload") {
-            (0, out, _) if out.contains("in force") => Some(Ok(())),
+            (0, out, err) if out.contains("in force") => Some(Ok(out + &err)),
             // An election delays a reload, whatever the file has.
             (_, _, err) if err.contains("the ledger cannot be reached") => None,
             (_, out, err) => Some(Err(out + &err)),

@@ -325,19 +325,26 @@ impl Run {
             .filter(|(id, terms)| self.model.files[node].get(*id) != Some(*terms));
         let edited = Vec::from_iter(edited);
         let reloaded = self.fleet.reload(node);
-        if let Err(refusal) = &reloaded {
-            let is_explained = edited.iter().any(|(id, terms)| {
-                !terms.is_revoked
-                    && self.model.grants[*id].stored.is_some()
-                    && refusal.contains(*id)
-            });
-            if !is_explained {
-                self.report(Violation::RefusalNamesNoStoredGrant, node, refusal);
+        match &reloaded {
+            Err(refusal) => {
+                let is_explained = edited.iter().any(|(id, terms)| {
+                    !terms.is_revoked
+                        && self.model.grants[*id].stored.is_some()
+                        && refusal.contains(*id)
+                });
+                if !is_explained {
+                    self.report(Violation::RefusalNamesNoStoredGrant, node, refusal);
+                }
             }
-        } else {
-            self.model.files[node].clone_from(entries);
-            for (id, terms) in edited {
-                self.check_in_force(node, id, *terms);
+            Ok(printed) => {
+                let former = std::mem::replace(&mut self.model.files[node], entries.clone());
+                for (id, terms) in edited {
+                    // A deployment may bring back a moved entry, if the reload warns of it.
+                    let warning = format!("the grant `{id}` is stored in the gateway");
+                    if former.contains_key(id) || !printed.contains(&warning) {
+                        self.check_in_force(node, id, *terms);
+                    }
+                }
             }
         }
         // Lines are written in the background. One that is not due is found by a later reload.
