@@ -24,6 +24,9 @@ use test_server::{Options, Running, Upstream};
 /// The gateway's port unless it is taken.
 const PORT: u16 = 8080;
 
+/// The file in the demo's directory that has what does not fit on the first screen.
+const EXAMPLES: &str = "examples.txt";
+
 /// Arguments of `tollgate demo`.
 #[derive(Debug, clap::Args)]
 pub struct DemoArgs {
@@ -136,10 +139,11 @@ pub fn run(args: DemoArgs) -> anyhow::Result<ExitCode> {
     let (stop, stopped) = tokio::sync::watch::channel(false);
     let agent_tokens = AGENTS.map(|_| encode_token(&clock::random()));
     let documents = documents(&server.url(), &mailbox.url(), &tokens, &agent_tokens);
-    let (socket, text) = (
-        scratch.0.join("admin.sock"),
-        welcome(address, &scratch.0, &tokens),
-    );
+    let socket = scratch.0.join("admin.sock");
+    let text = welcome(address, &scratch.0, &tokens);
+    new_file(&scratch.0.join(EXAMPLES), 0o600)
+        .and_then(|mut file| file.write_all(examples(address, &tokens[0]).as_bytes()))
+        .context("cannot write the demo's examples")?;
     let (failed, failure) = std::sync::mpsc::channel();
     // The gateway also stops when the last sender is gone.
     let stop_early = stop.clone();
@@ -302,50 +306,54 @@ fn curl(address: SocketAddr, endpoint: &str, token: &str, tool: &str, arguments:
     )
 }
 
-fn welcome(address: SocketAddr, dir: &Path, tokens: &[String]) -> String {
-    let first = tokens.first().map_or("", String::as_str);
+fn welcome(address: SocketAddr, dir: &Path, tokens: &[String; 2]) -> String {
     let mut out = String::from(
-        "Tollgate demo: the gateway is in front of a demo MCP server. Ctrl-C ends it.\n\nEndpoints\n",
+        "Tollgate demo: the gateway is in front of a demo MCP server. Ctrl-C ends it.\n\nGrants\n",
     );
-    for endpoint in ENDPOINTS.iter().chain([&MAIL]) {
-        let url = format!("http://{address}/mcp/{}", endpoint.name);
-        let _ = writeln!(out, "  {url:<38} {}", endpoint.shows);
-    }
-    out.push_str("\nGrants (made now, good until the end; each has counters of its own where a policy counts by grant)\n");
     for (id, token) in GRANTS.iter().zip(tokens) {
         let _ = writeln!(out, "  {id}  {token}");
     }
+    let prompt = json!({"prompt": "a tollgate in the fog"});
     let image = curl(
         address,
         "images",
-        first,
+        &tokens[0],
         "generate_image",
-        json!({"prompt": "a tollgate in the fog"}),
+        prompt.clone(),
     );
-    let charge = json!({"amount": 90_000, "currency": "usd", "customer_id": "c1"});
-    let charge = curl(address, "payments", first, "create_charge", charge);
-    let inbox = curl(address, "mail", first, "read_inbox", json!({}));
+    let limited = curl(address, "img2img", &tokens[0], "img2img", prompt);
+    let dir = dir.display();
     let _ = write!(
         out,
         "\nCall a tool\n\n{image}\n\n\
          See a limit: the 31st call within a minute is denied\n\n\
-         for n in $(seq 31); do {image}; echo; done\n\n\
-         See a rule: a charge that is too large\n\n{charge}\n\n\
-         See a mask: the card number in this mail does not reach the agent\n\n{inbox}\n"
+         for n in $(seq 31); do {limited}; echo; done\n\n\
+         Every request leaves a line in {dir}/audit.jsonl\n\
+         What is used up:  tollgate limits show --socket {dir}/admin.sock\n\
+         Rules, masks and your own client:  cat {dir}/{EXAMPLES}\n"
     );
+    out
+}
+
+fn examples(address: SocketAddr, token: &str) -> String {
+    let mut out = String::from("Endpoints\n");
+    for endpoint in ENDPOINTS.iter().chain([&MAIL]) {
+        let url = format!("http://{address}/mcp/{}", endpoint.name);
+        let _ = writeln!(out, "  {url:<38} {}", endpoint.shows);
+    }
+    let charge = json!({"amount": 90_000, "currency": "usd", "customer_id": "c1"});
+    let charge = curl(address, "payments", token, "create_charge", charge);
+    let inbox = curl(address, "mail", token, "read_inbox", json!({}));
     let client = json!({"mcpServers": {"images": {
         "type": "http",
         "url": format!("http://{address}/mcp/images"),
-        "headers": {"Authorization": format!("Bearer {first}")},
+        "headers": {"Authorization": format!("Bearer {token}")},
     }}});
-    let client = serde_json::to_string_pretty(&client).unwrap_or_default();
     let _ = write!(
         out,
-        "\nFor an MCP client's configuration\n\n{client}\n\n\
-         Every request leaves a line in {}/audit.jsonl\n\
-         What is used up:  tollgate limits show --socket {}/admin.sock\n",
-        dir.display(),
-        dir.display()
+        "\nSee a rule: a charge that is too large\n\n{charge}\n\n\
+         See a mask: the card number in this mail does not reach the agent\n\n{inbox}\n\n\
+         For an MCP client's configuration\n\n{client:#}\n"
     );
     out
 }

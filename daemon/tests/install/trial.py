@@ -162,8 +162,9 @@ class Trial:
             command = [*tollgate, "demo", "--port", "0"]
             demo = subprocess.Popen(command, cwd=self.folder, env=self.env, stdout=output, stderr=output, process_group=0)
         try:
-            eventually("the demo has printed its commands", lambda: "For an MCP client" in log.read_text())
-            commands = [part for part in log.read_text().split("\n\n") if part.startswith("curl ")]
+            eventually("the demo has printed its commands", lambda: "/enter?code=" in log.read_text())
+            examples = Path(log.read_text().partition(":  cat ")[2].splitlines()[0]).read_text()
+            commands = [part for part in (log.read_text() + examples).split("\n\n") if part.startswith("curl ")]
             allowed, denied, masked = (json.loads(run("sh", "-c", command))["result"] for command in commands)
             assert not allowed.get("isError") and denied["isError"], (allowed, denied)
             assert "[masked card" in masked["content"][0]["text"], masked

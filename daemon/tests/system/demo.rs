@@ -23,6 +23,17 @@ fn the_curl_line_works_as_pasted_and_so_does_the_one_that_shows_a_rule() {
             .contains("https://images.example/"),
         "{made}"
     );
+    assert!(demo.text.lines().count() <= 30, "{}", demo.text);
+    let calls = program("bash")
+        .arg("-c")
+        .arg(demo.block("See a limit"))
+        .output();
+    let replies = String::from_utf8(calls.unwrap().stdout).unwrap();
+    let mut replies = replies.lines();
+    assert_eq!(
+        replies.position(|reply| reply.contains("[POLICY DENIED]")),
+        Some(30)
+    );
     let read = paste(demo.block("See a mask"));
     assert!(
         read.to_string().contains("Your card [masked card "),

@@ -12,6 +12,8 @@ use std::{
 pub struct Demo {
     pub child: Child,
     pub text: String,
+    /// The file of further examples that the text names.
+    pub examples: String,
 }
 
 impl Demo {
@@ -45,7 +47,15 @@ impl Demo {
             }
         });
         match receiver.recv_timeout(PATIENCE) {
-            Ok(text) => Self { child, text },
+            Ok(text) => {
+                let file = text.lines().find_map(|line| line.split_once(":  cat "));
+                let examples = std::fs::read_to_string(file.unwrap().1).unwrap();
+                Self {
+                    child,
+                    text,
+                    examples,
+                }
+            }
             Err(_) => {
                 let _ = child.kill();
                 panic!("the demo did not start");
@@ -55,10 +65,9 @@ impl Demo {
 
     /// The block that follows this heading's line.
     pub fn block(&self, heading: &str) -> &str {
-        let after = self
-            .text
-            .split(heading)
-            .nth(1)
+        let after = [&self.text, &self.examples]
+            .into_iter()
+            .find_map(|text| text.split(heading).nth(1))
             .unwrap_or_else(|| panic!("{heading}: {}", self.text));
         after.split("\n\n").nth(1).unwrap().trim()
     }
