@@ -9,6 +9,7 @@ from typing import Any
 from .common import DOCUMENTS, NAME, ROOT, Release, Target, run
 
 BILL = f"{DOCUMENTS}/sbom.cdx.json"
+TRAINING_CREDITS = ROOT / "daemon/core/src/servers/catalog/class/training/CREDITS.txt"
 LICENCE_FILE = re.compile(r"(un)?licen[cs]e|copying|notice", re.IGNORECASE)
 
 
@@ -67,7 +68,7 @@ def documents(target: Target, release: Release, folder: Path) -> dict[str, Path]
     libraries = crates(target)
     texts = {
         BILL: json.dumps(bill(target, release, libraries), indent=2) + "\n",
-        f"{DOCUMENTS}/THIRD-PARTY.txt": licences(libraries),
+        f"{DOCUMENTS}/THIRD-PARTY.txt": licences(libraries) + "=" * 80 + "\n" + TRAINING_CREDITS.read_text(encoding="utf-8"),
     }
     files = {path: folder / Path(path).name for path in texts}
     for path, text in texts.items():

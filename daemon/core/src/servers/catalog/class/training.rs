@@ -29,8 +29,6 @@ const SWEEPS: usize = 60;
 
 #[derive(Deserialize)]
 struct LabelledServer {
-    server: String,
-    source: String,
     /// The product, which several servers may share.
     family: String,
     tools: Vec<LabelledTool>,
@@ -43,7 +41,6 @@ struct LabelledTool {
     /// The kind of danger.
     kind: Option<String>,
     doubtful: bool,
-    label_source: String,
     /// How it was chosen for labelling.
     sample: String,
 }
@@ -69,14 +66,7 @@ struct Example<'a> {
 #[ignore = "needs the labelled definitions, and rewrites the table"]
 fn train() {
     let json = fs::read(env::var("LABELLED_TOOLS").unwrap()).unwrap();
-    let lists = serde_json::Deserializer::from_slice(&json).into_iter::<Vec<LabelledServer>>();
-    let mut servers = Vec::from_iter(lists.flat_map(Result::unwrap));
-    for server in &mut servers {
-        server
-            .tools
-            .retain(|tool| tool.label_source == "model-labelled");
-    }
-    servers.retain(|server| !server.tools.is_empty());
+    let servers: Vec<LabelledServer> = serde_json::from_slice(&json).unwrap();
     let examples = servers.iter().flat_map(|server| {
         server
             .tools
@@ -87,7 +77,6 @@ fn train() {
     measure(&examples);
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/servers/catalog/class");
     fs::write(folder.join("weights.tsv"), table(examples.iter())).unwrap();
-    fs::write(folder.join("training/labels.tsv"), labels(&servers)).unwrap();
 }
 
 impl<'a> Example<'a> {
@@ -218,25 +207,4 @@ fn measure(examples: &[Example<'_>]) {
     for (group, [all, wait, always, read]) in counts {
         println!("{group}: of {all}, {wait} wait, {always} every time, {read} pass read-only");
     }
-}
-
-/// The record of what was trained on, without any text of a definition.
-fn labels(servers: &[LabelledServer]) -> String {
-    let mut text = String::new();
-    for server in servers {
-        text += &format!(
-            "# {}\t{}\t{}\n",
-            server.source, server.server, server.family
-        );
-        for tool in &server.tools {
-            let mut definition = tool.definition.clone();
-            definition.sort_all_objects();
-            let hash = fingerprint(&definition.to_string());
-            let label = format!("{:?}", tool.label).to_lowercase();
-            let label = tool.kind.as_ref().unwrap_or(&label);
-            let doubt = if tool.doubtful { "?" } else { "" };
-            text += &format!("{hash}\t{label}{doubt}\t{}\n", tool.sample);
-        }
-    }
-    text
 }
