@@ -105,6 +105,12 @@ class ReleaseTest(unittest.TestCase):
             self.write("CHANGELOG.md", changelog)
             self.assertIn("has no notes", self.release("notes", status=1))
 
+    def test_the_notes_leave_out_no_change_since_the_last_tag(self) -> None:
+        self.write("CHANGELOG.md", "## Unreleased\n\n### Added\nText.\n## 1.2.3\nText.\n")
+        self.assertIn("under `## Unreleased`", self.release("notes", status=1))
+        self.write("CHANGELOG.md", "## Unreleased\n\n## 1.2.3\nNew.\n## 0123abc\nUntagged.\n## 1.2.2\nNo.\n")
+        self.assertEqual(self.release("notes"), "New.\n## 0123abc\nUntagged.\n")
+
     def test_a_whole_release_gets_the_package_for_all_platforms_and_checksums(self) -> None:
         self.pack(*TARGETS)
         self.release("gather", "packages")
