@@ -19,7 +19,7 @@ defaults:
     shell: bash
 
 jobs:
-  gate:
+  full:
     runs-on: ubuntu-24.04
     timeout-minutes: 90
     steps:
@@ -51,7 +51,7 @@ jobs:
         env:
           PARTS: ${{ inputs.parts }}
         run: |
-          names=$(xargs .ci/long --list <<<"$PARTS" | jq --raw-input --null-input --compact-output '[inputs]')
+          names=$(xargs .ci/long --list <<<"${PARTS:---all}" | jq --raw-input --null-input --compact-output '[inputs]')
           echo "names=$names" >>"$GITHUB_OUTPUT"
 
   long:

@@ -38,8 +38,29 @@ jobs:
       - uses: mamba-org/setup-micromamba@v3
       - run: .ci/long advisories
 
-  build:
+  gate:
     needs: check
+    runs-on: ubuntu-24.04
+    timeout-minutes: 300
+    permissions:
+      contents: read
+    steps:
+      - uses: actions/checkout@v7
+        with:
+          # Earlier releases are built from the history.
+          fetch-depth: 0
+          persist-credentials: false
+      - uses: dtolnay/rust-toolchain@1.95.0
+        with:
+          components: clippy, rustfmt
+      - uses: mamba-org/setup-micromamba@v3
+      # Network namespaces need root, and tests that change their user must reach the binary.
+      - run: chmod o+x "$HOME"
+      - run: sudo env "HOME=$HOME" "PATH=$PATH:$HOME/micromamba-bin" .ci/run
+      - run: sudo env "HOME=$HOME" "PATH=$PATH:$HOME/micromamba-bin" .ci/long
+
+  build:
+    needs: gate
     runs-on: ${{ matrix.runner }}
     timeout-minutes: 180
     permissions:

@@ -99,7 +99,7 @@ fn three_hundred_people_list_and_only_those_who_call_keep_a_process() {
 }
 
 #[test]
-#[ignore = "12,000 connections take minutes without optimisation: .ci/long team"]
+#[ignore = "12,000 connections take minutes without optimisation: .ci/long scale"]
 fn three_hundred_people_list_forty_servers() {
     serves_three_hundred_people(39);
 }

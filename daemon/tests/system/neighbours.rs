@@ -13,7 +13,7 @@ pub(crate) fn previous(release: &str) -> PathBuf {
     let path = top.join(format!("target/previous/{release}/tollgate"));
     assert!(
         path.exists(),
-        "{} is missing: `.ci/long upgrade` builds it",
+        "{} is missing: `daemon/tests/previous` builds it",
         path.display()
     );
     path
@@ -91,7 +91,7 @@ fn credits_only_with_allow_excess(operator: &Operator) {
 }
 
 #[test]
-#[ignore = "run by .ci/long upgrade"]
+#[ignore = "run by .ci/long releases"]
 fn todays_command_operates_the_gateways_of_earlier_releases() {
     for release in [
         "e0417b9", "597c760", "e27973f", "f283558", "e75d3df", "3dc3db6",
@@ -105,7 +105,7 @@ fn todays_command_operates_the_gateways_of_earlier_releases() {
 }
 
 #[test]
-#[ignore = "run by .ci/long upgrade"]
+#[ignore = "run by .ci/long releases"]
 fn the_commands_of_earlier_releases_operate_todays_gateway() {
     for release in ["597c760", "e27973f", "f283558", "e75d3df", "3dc3db6"] {
         operate(
@@ -127,7 +127,7 @@ fn the_commands_of_earlier_releases_operate_todays_gateway() {
 }
 
 #[test]
-#[ignore = "run by .ci/long upgrade"]
+#[ignore = "run by .ci/long releases"]
 fn new_commands_wait_for_every_voter_and_a_lease_client_of_the_last_release_goes_on() {
     let (upstream, token) = (upstream(), new_token());
     let policy = json!({ "version": "1", "default": "allow", "tools": {} });

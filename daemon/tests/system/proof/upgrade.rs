@@ -32,7 +32,7 @@ fn a_rolling_upgrade_admits_nothing_beyond_max_and_can_be_taken_back() {
 }
 
 #[test]
-#[ignore = "run by .ci/long upgrade"]
+#[ignore = "run by .ci/long releases"]
 fn a_rolling_upgrade_may_skip_releases() {
     upgrade_from("e27973f");
     upgrade_from("f283558");
@@ -52,7 +52,7 @@ fn a_rolling_upgrade_under_a_paced_load_denies_no_call_within_its_limit() {
             .map(|(id, token)| (id.clone(), token.clone(), "p".into()))
             .collect(),
     };
-    let mut fleet = Fleet::form_with(binary_of("e75d3df").as_ref(), &net, &told, 3, 1);
+    let mut fleet = Fleet::form_with(binary_of("3dc3db6").as_ref(), &net, &told, 3, 1);
     let nodes = fleet.addresses();
     // A paced grant gets at most 24 calls in a window, and an eager one hundreds.
     let plans = [("paced", &paced), ("eager", &eager)].map(|(name, grants)| Plan {
@@ -69,7 +69,7 @@ fn a_rolling_upgrade_under_a_paced_load_denies_no_call_within_its_limit() {
         pause(2_000);
         for node in 0..4 {
             replace(&mut fleet, node, tollgate_binary());
-            // Allowances begin after the last voter, while the lease client is still the old one.
+            // The new rules begin after the last voter, while the lease client is still the old one.
             if node >= 2 {
                 (0..2).for_each(|_| next_window(10_000));
             }
