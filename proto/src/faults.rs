@@ -128,16 +128,24 @@ pub enum Fault {
     FailingSuccessorInvited,
     /// Replica: a voter tells nobody about its disk. Caught by: every voter names the failing disks.
     FailingDiskUntold,
-    /// Ledger: the units for a waiting call are dated when they are granted. Caught by: charged <= max in every span.
+    /// Ledger: the units for a waiting call are dated when they are granted. Caught by: charged <=
+    /// max in every span.
     DatedByGrant,
-    /// Ledger: a node that has not closed its window is taken to have spent nothing more. Caught by the same.
+    /// Ledger: a node that has not closed its window is taken to have spent nothing more. Caught
+    /// by: charged <= max in every span.
     UnreportedNotCarried,
-    /// Holder: a reported unit goes back into the bucket, and is spent under its old date. Caught by the same.
+    /// Holder: a reported unit goes back into the bucket, and is spent under its old date. Caught
+    /// by: charged <= max in every span.
     RefundKeepsItsDate,
+    /// Ledger: a return does not lower what was reported as spent, although a refund has. Caught
+    /// by: a call that fits is admitted.
+    RefundStaysSpent,
+    /// Holder: a reset does not lower its own count. Caught by: a node counts from a reset.
+    ResetUnheard,
 }
 
 impl Fault {
-    pub const ALL: [Fault; 54] = [
+    pub const ALL: [Fault; 56] = [
         Fault::MergeWithoutWindowCheck,
         Fault::RetryGrantsTwice,
         Fault::UncappedGrant,
@@ -192,6 +200,8 @@ impl Fault {
         Fault::DatedByGrant,
         Fault::UnreportedNotCarried,
         Fault::RefundKeepsItsDate,
+        Fault::RefundStaysSpent,
+        Fault::ResetUnheard,
     ];
 }
 

@@ -296,9 +296,23 @@ impl World {
         self.later(work_ns, Event::Settle { host, run, id });
     }
 
+    /// The servers answer the admitted calls at once, and so before the ledger answers anything.
+    pub fn settle_calls_now(&mut self, host: usize) {
+        let run = self.hosts[host].run;
+        let calls = self
+            .gateway(host)
+            .into_iter()
+            .flat_map(|own| &own.calls.running);
+        let admitted = calls.filter(|(_, call)| call.tickets.len() == call.charges.len());
+        let ids: Vec<u64> = admitted.map(|(id, _)| *id).collect();
+        for id in ids {
+            self.later(1, Event::Settle { host, run, id });
+        }
+    }
+
     /// The reply's stream has ended.
     pub fn call_settles(&mut self, host: usize, id: u64) {
-        let refunds = self.rng.below(1_000) < self.plan.refunds;
+        let refunds = self.rng.below(1_000) < self.plan.refunds || self.calm_crosses_refill(host);
         let now = self.now(host);
         let Some(gateway) = self.gateway(host) else {
             return;
@@ -306,14 +320,19 @@ impl World {
         let Some(call) = gateway.calls.running.remove(&id) else {
             return;
         };
+        let mut refunded = 0;
         if refunds && call.retry_until_ns.is_none() {
             for ticket in call.tickets {
-                self.give_back(host, id, ticket, Some(u64::MAX), now);
+                refunded += self.give_back(host, id, ticket, Some(u64::MAX), now);
             }
+        }
+        if self.plan.is_calm {
+            self.calm_settled(refunded);
         }
     }
 
-    /// Puts units back into the bucket: as a bounded refund, or those of a refused call.
+    /// Puts units back into the bucket: as a bounded refund, or those of a refused call. Returns how
+    /// many have gone back.
     fn give_back(
         &mut self,
         host: usize,
@@ -321,7 +340,7 @@ impl World {
         (index, number, session, ticket): (usize, u64, NodeSession, Ticket),
         refund_max: Option<u64>,
         now: Now,
-    ) {
+    ) -> u64 {
         let taken = Taken {
             index,
             session,
@@ -329,11 +348,11 @@ impl World {
             amount: ticket.amount(),
         };
         let Some(gateway) = self.gateway(host) else {
-            return;
+            return 0;
         };
         let c = &mut gateway.counters[index];
         if c.bucket_number != number {
-            return;
+            return 0;
         }
         let before = (c.bucket.remaining(), c.holder.spent(&c.bucket));
         let is_back = match refund_max {
@@ -355,5 +374,6 @@ impl World {
         } else if refund_max.is_some() {
             self.note(Scene::RefundedLate);
         }
+        if is_back { taken.amount } else { 0 }
     }
 }

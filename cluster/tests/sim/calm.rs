@@ -1,6 +1,7 @@
-//! Runs without failures, in which one caller after the other uses up a limit with calls of any amount. Nothing else
-//! spends or refunds, so every denial can be judged: the call must not fit, and a retry must be useless until the hinted
-//! time. In half of these runs all disks become slow just before the first call.
+//! Runs without failures, in which one caller after the other uses up a limit with calls of any
+//! amount. Nothing else spends, so every denial can be judged: the call must not fit, and a retry
+//! must be useless until the hinted time. In half of these runs all disks become slow just before
+//! the first call. Some runs refund calls, and in some an operator resets the exhausted counter.
 
 use super::{
     clock::{MS, SECOND},
@@ -8,10 +9,15 @@ use super::{
     scenes::Scene,
     world::World,
 };
+use cluster::wire::Operate;
 use proto::{command::NodeId, limit::lease::QuotaDenial};
 
 pub const FITTING_IS_ADMITTED: &str = "a call that fits is admitted";
 pub const SLOW_LEADER_IS_KEPT: &str = "a slow leader is not taken for lost";
+pub const COUNTS_FROM_RESET: &str = "a node counts from a reset";
+
+/// Within this time, the ledger and the nodes learn of a refund, a report or a reset.
+const SETTLE_NS: u64 = 5 * SECOND;
 
 /// A run ends after this many calls, or this many final denials.
 const CALLS: u64 = 30;
@@ -28,6 +34,18 @@ pub struct Calm {
     slow_since_ns: u64,
     /// The only host that is called, if there is one.
     host: Option<usize>,
+    /// The last call was refunded while its node was asking for more quota.
+    has_crossed_refill: bool,
+    reset: Reset,
+}
+
+#[derive(Default, PartialEq)]
+enum Reset {
+    #[default]
+    NotYet,
+    /// It takes the place of the next call.
+    Due,
+    Done,
 }
 
 impl World {
@@ -45,23 +63,68 @@ impl World {
     }
 
     pub fn calm_call(&mut self) {
+        if self.calm.reset == Reset::Due {
+            return self.calm_reset();
+        }
+        if self.calm.reset == Reset::Done {
+            self.check_count();
+        }
         self.calm.calls += 1;
         if self.calm.calls > CALLS || self.calm.denials >= DENIALS {
             self.done = true;
             return;
         }
         let any = self.rng.below(self.hosts.len() as u64) as usize;
-        let is_small = self.rng.below(3) == 0;
-        let amount = 1 + self.rng.below(if is_small {
-            3
+        let (host, amount) = self.next_calm_call(any);
+        let host = self.calm.host.unwrap_or(host);
+        self.call_arrives(host, None, vec![(0, amount)], None);
+    }
+
+    /// The host and the amount of the next call.
+    fn next_calm_call(&mut self, any: usize) -> (usize, u64) {
+        let limit = self.plan.limits[0];
+        let left = limit.max.saturating_sub(self.calm.charged);
+        // A refund shows in a denial only if it crosses a refill that is smaller than itself. That
+        // takes small calls in a row at one node, near the end of the limit.
+        let is_in_row = self.plan.refunds > 0 && self.calm.calls < CALLS - 5;
+        let has_crossed_refill = std::mem::take(&mut self.calm.has_crossed_refill);
+        if left > 0 && (has_crossed_refill || !is_in_row && self.rng.below(12) == 0) {
+            // A call for all that is left needs every unit that any node holds.
+            (any, left)
+        } else if is_in_row && self.calm.calls == 3 && left > 30 {
+            (any, left - 10 - self.rng.below(20))
+        } else if is_in_row {
+            (0, 1 + self.rng.below(3))
+        } else if self.rng.below(3) == 0 {
+            (any, 1 + self.rng.below(3))
         } else {
-            self.plan.limits[0].amount
-        });
-        // A call for all that is left needs every unit that any node holds.
-        let left = self.plan.limits[0].max.saturating_sub(self.calm.charged);
-        let takes_all = left > 0 && self.rng.below(12) == 0;
-        let amount = if takes_all { left } else { amount };
-        self.call_arrives(self.calm.host.unwrap_or(any), None, vec![(0, amount)], None);
+            (any, 1 + self.rng.below(limit.amount))
+        }
+    }
+
+    fn calm_reset(&mut self) {
+        let key = self.plan.keys[0].key;
+        // The first host is a voter, and only voters take commands.
+        self.operate_on(0, Operate::Reset { key });
+        self.calm = Calm {
+            host: self.calm.host,
+            reset: Reset::Done,
+            ..Calm::default()
+        };
+        self.later(SETTLE_NS, Event::CalmCall);
+    }
+
+    /// Conditions and denials read the node's own count, which is exact if no other node is called.
+    fn check_count(&mut self) {
+        let Some(gateway) = self.calm.host.and_then(|host| self.gateway(host)) else {
+            return;
+        };
+        let counter = &gateway.counters[0];
+        let counted = counter.holder.view(&counter.bucket).charged;
+        if counted != self.calm.charged {
+            let how = format!("it counts {counted} of {}", self.calm.charged);
+            self.fail(COUNTS_FROM_RESET, how);
+        }
     }
 
     /// A node asks this voter for quota. It has no reason to turn away from a leader that commits.
@@ -78,7 +141,27 @@ impl World {
         if self.calm.is_slow {
             self.note(Scene::AdmittedSlowly);
         }
-        self.calm_pause();
+        if self.plan.refunds == 0 {
+            self.calm_pause();
+        }
+    }
+
+    /// Whether to refund a call now because its node is asking for more quota, which is rare by chance.
+    pub fn calm_crosses_refill(&mut self, host: usize) -> bool {
+        let may_refund = self.plan.is_calm && self.plan.refunds > 0;
+        self.calm.has_crossed_refill =
+            may_refund && self.gateway(host).is_some_and(|own| own.is_asking());
+        self.calm.has_crossed_refill
+    }
+
+    /// In a run with refunds, the next call waits until it is known what this one has cost.
+    pub fn calm_settled(&mut self, refunded: u64) {
+        self.calm.charged -= refunded;
+        if refunded > 0 {
+            self.later(SETTLE_NS, Event::CalmCall);
+        } else if self.plan.refunds > 0 {
+            self.calm_pause();
+        }
     }
 
     pub fn calm_refused(&mut self, amount: u64, denial: Option<QuotaDenial>) {
@@ -96,6 +179,11 @@ impl World {
                     self.note(Scene::TooLarge);
                 }
                 self.calm.denials += 1;
+                let is_last = self.calm.denials == DENIALS && self.calm.reset == Reset::NotYet;
+                if is_last && !self.calm.is_slow {
+                    self.calm.reset = Reset::Due;
+                    return self.later(SETTLE_NS, Event::CalmCall);
+                }
             }
             // Slow disks left no time for what other nodes return, and the hint is to try again soon.
             Some(QuotaDenial::Held) if self.calm.is_slow => {}

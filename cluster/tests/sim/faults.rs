@@ -6,7 +6,7 @@ use super::{
         AT_MOST_HALF, BEFORE_ITS_WINDOW, FORGOTTEN_COUNT, ONE_FOR_A_NODE, RECORDED,
     },
     accounts::spans::IN_SPAN,
-    calm::{FITTING_IS_ADMITTED, SLOW_LEADER_IS_KEPT},
+    calm::{COUNTS_FROM_RESET, FITTING_IS_ADMITTED, SLOW_LEADER_IS_KEPT},
     check::{ALL_OR_NOTHING, STRAY_IS_NAMED},
     failing::{DOES_NOT_LEAD, MAJORITY_SERVES, NAMED, NO_CIRCLES},
     idle::NOT_SHOWN,
@@ -25,7 +25,7 @@ const NOTHING_TWICE: &str = "spent + returned + bucket <= granted";
 const ONLY_RETURNS: &str = "only what was returned is credited";
 
 /// The fault, the disturbances that it needs to do harm, and the invariant that must detect it.
-const TABLE: [(Fault, &[Disturbance], &str); 54] = [
+const TABLE: [(Fault, &[Disturbance], &str); 56] = [
     (
         Fault::ReturnWithoutTaking,
         &[],
@@ -172,6 +172,8 @@ const TABLE: [(Fault, &[Disturbance], &str); 54] = [
         IN_SPAN,
     ),
     (Fault::RefundKeepsItsDate, &[], IN_SPAN),
+    (Fault::RefundStaysSpent, &[], FITTING_IS_ADMITTED),
+    (Fault::ResetUnheard, &[], COUNTS_FROM_RESET),
 ];
 
 /// Some invariants are checked in one kind of run only, so the other seeds need not be run.
@@ -184,7 +186,7 @@ fn can_show(plan: &Plan, fault: Fault, invariant: &str) -> bool {
         IN_SPAN => plan.limits[0].is_rolling,
         BOUNDED_LOSS => plan.incident == Some(Incident::Crashes),
         LOWERED => plan.incident == Some(Incident::Lowered),
-        FITTING_IS_ADMITTED | SLOW_LEADER_IS_KEPT => plan.is_calm,
+        FITTING_IS_ADMITTED | SLOW_LEADER_IS_KEPT | COUNTS_FROM_RESET => plan.is_calm,
         MAJORITY_SERVES | DOES_NOT_LEAD | NO_CIRCLES | NAMED => plan.failing.is_some(),
         _ => true,
     }

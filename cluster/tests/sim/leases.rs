@@ -110,6 +110,10 @@ impl Gateway {
         rested
     }
 
+    pub fn is_asking(&self) -> bool {
+        self.exchanges.values().any(|own| !own.requests.is_empty())
+    }
+
     /// When an allowance is to be asked for, or the wait of a closing node ends; boot clock.
     pub fn leases_due_ns(&self) -> Option<u64> {
         let closing_ns = self.closing_until_ns.filter(|_| !self.is_closed);
@@ -263,11 +267,16 @@ impl World {
             }
         }
         let count = requests.len() + balances.len();
+        let is_refill = requests.iter().any(|own| !own.request.waiting);
         if count > 0 {
             gateway.send_batch(requests, balances, now);
         }
         let has_tended = gateway.tend_allowances(now);
-        if count > 0 && gateway.rules < ALLOWANCE_RULES {
+        let is_earlier = gateway.rules < ALLOWANCE_RULES;
+        if is_refill && self.plan.is_calm && self.plan.refunds > 0 {
+            self.settle_calls_now(host);
+        }
+        if count > 0 && is_earlier {
             self.note(Scene::LeasedAsBefore);
         } else if count > 1 {
             self.note(Scene::LeasedTogether);

@@ -290,7 +290,6 @@ impl Plan {
             limits: vec![limit],
             disturbances: Vec::new(),
             chaos_ns: 0,
-            refunds: 0,
             is_calm: true,
             rules: RULES_VERSION,
             ..self

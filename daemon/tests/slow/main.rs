@@ -35,6 +35,7 @@ mod policy_switches;
 mod quota;
 mod remote;
 mod renewed_sessions;
+mod rolling;
 mod room;
 mod rules;
 mod shutdown;

@@ -18,7 +18,6 @@ mod manual;
 mod neighbours;
 mod proof;
 mod remote;
-mod rolling;
 mod rules;
 mod scripts;
 mod shutdown;

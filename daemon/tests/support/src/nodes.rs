@@ -143,3 +143,30 @@ pub fn at(node: &Node, client: &Client) -> Client {
         ..client.clone()
     }
 }
+
+/// Starts a voter and two lease clients, which take less of a simulation's time than three voters.
+pub fn voter_and_two_clients(files: &str) -> Vec<Node> {
+    let ports = [free_port()];
+    let mut nodes = vec![Node::new("a", "voter", Some(ports[0]), &[], files)];
+    nodes.extend(["b", "c"].map(|name| Node::new(name, "client", None, &ports, files)));
+    nodes[0].init();
+    for at in 0..nodes.len() {
+        if at > 0 {
+            let token = nodes[at].state.path().join("token");
+            let token = token.to_str().unwrap();
+            let arguments = ["cluster", "token", "--role", "client", "--out", token];
+            eventually("a token is made", || {
+                ask(nodes[0].gate(), &arguments).status.success()
+            });
+            nodes[at].offline(&["cluster", "join"]);
+        }
+        let config = (nodes[at].config).replace("freshness_max: 1s", "freshness_max: 60s");
+        nodes[at].gate = Some(Gate::start(&config));
+        let address = nodes[at].gate().address;
+        eventually("the node is ready", || {
+            let request = format!("GET /readyz HTTP/1.1\r\nHost: {address}\r\n\r\n");
+            crate::send(address, request).status == 200
+        });
+    }
+    nodes
+}

@@ -74,8 +74,9 @@ impl Plan<'_> {
             if self.amount != 1 {
                 arguments["amount"] = json!(self.amount);
             }
-            let bytes = self.bytes(self.nodes[node], token, &arguments);
             let begun_ms = daemon::clock::now().unix_ms;
+            arguments["begun_ms"] = json!(begun_ms);
+            let bytes = self.bytes(self.nodes[node], token, &arguments);
             let counter = match exchange(&mut lines[node], self.nodes[node], &bytes) {
                 Some(reply) => {
                     match reply["result"]["_meta"]["dev.tollgate/denial"]["code"].as_str() {

@@ -7,6 +7,7 @@ mod handover;
 mod judge;
 mod many;
 mod net;
+mod rolling;
 mod storms;
 mod upgrade;
 

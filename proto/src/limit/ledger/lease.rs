@@ -373,7 +373,8 @@ impl Ledger {
         };
         open.row = row;
         if credited > 0 {
-            if let Some(spent) = spent_total.filter(|_| self.rules >= ROLLING_RULES) {
+            let corrects = self.rules >= ROLLING_RULES && !planted!(self, RefundStaysSpent);
+            if let Some(spent) = spent_total.filter(|_| corrects) {
                 open.row.spent = open.row.spent.min(spent);
             }
             // The total can be less than the credit only if the counter was reset meanwhile.

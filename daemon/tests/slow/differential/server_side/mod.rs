@@ -13,7 +13,7 @@ use agent::Agent;
 use habits::{Habit, HabitualServer, Seen};
 use serde_json::{Value, json};
 use std::{net::SocketAddr, sync::Arc, time::Duration};
-use support::{nodes::Node, *};
+use support::*;
 use test_server::Rng;
 
 const SEEDS: u64 = 20;
@@ -166,33 +166,6 @@ fn configuration(visits: &[Visit<'_>]) -> String {
     format!("servers: {servers}\ngrants: {grants}\nbounds: {bounds}\npolicies:\n{policy}")
 }
 
-/// Starts a voter and two lease clients, which take less of a simulation's time than three voters.
-fn start_nodes(files: &str) -> Vec<Node> {
-    let ports = [free_port()];
-    let mut nodes = vec![Node::new("a", "voter", Some(ports[0]), &[], files)];
-    nodes.extend(["b", "c"].map(|name| Node::new(name, "client", None, &ports, files)));
-    nodes[0].init();
-    for at in 0..nodes.len() {
-        if at > 0 {
-            let token = nodes[at].state.path().join("token");
-            let token = token.to_str().unwrap();
-            let arguments = ["cluster", "token", "--role", "client", "--out", token];
-            eventually("a token is made", || {
-                ask(nodes[0].gate(), &arguments).status.success()
-            });
-            nodes[at].offline(&["cluster", "join"]);
-        }
-        let config = (nodes[at].config).replace("freshness_max: 1s", "freshness_max: 60s");
-        nodes[at].gate = Some(Gate::start(&config));
-        let address = nodes[at].gate().address;
-        eventually("the node is ready", || {
-            let request = format!("GET /readyz HTTP/1.1\r\nHost: {address}\r\n\r\n");
-            send(address, request).status == 200
-        });
-    }
-    nodes
-}
-
 /// The agents pause for so many of their servers' pings, with `wait` before each.
 fn compare(pings: usize, wait: impl Fn()) {
     let cases: Vec<_> = seeds(SEEDS).map(Case::generate).collect();
@@ -205,7 +178,7 @@ fn compare(pings: usize, wait: impl Fn()) {
         })
     });
     let visits: Vec<_> = visits.collect();
-    let nodes = start_nodes(&configuration(&visits));
+    let nodes = nodes::voter_and_two_clients(&configuration(&visits));
     let addresses: Vec<_> = nodes.iter().map(|node| node.gate().address).collect();
     let begin = |visit: &Visit<'_>| {
         let mut agent = visit.connect(&addresses);

@@ -372,7 +372,7 @@ impl Holder {
 
     /// An operator has reset the counter in this window, which has given it this generation.
     pub fn reset(&mut self, window: u64, generation: u64) {
-        if self.totals.window == Some(window) {
+        if self.totals.window == Some(window) && !planted!(self, ResetUnheard) {
             self.totals.others = 0;
             self.totals.forgotten = self.totals.reported;
             self.update_generation(generation);
