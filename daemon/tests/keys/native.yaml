@@ -1,5 +1,5 @@
 # Samples for daemon/src/cli/check/every_key, which explains these keys.
-harmless: ["*.on_deny", "*.reason", "*.message", "*.audit_args", "*.instead_of", .list_denied, .denial_detail]
+harmless: ["*.on_deny", "*.reason", "*.message", "*.audit_args", "*.instead_of", "*.wait", .list_denied, .denial_detail]
 fixed: [.version]
 values:
   reason: [Why]

@@ -66,7 +66,7 @@ fn under_load_no_node_that_has_confirmed_admits_a_call_and_one_that_is_cut_off_i
     let tab =
         support::dashboard::Tab::follow(done(others[0], &["dashboard"]).lines().next().unwrap());
     eventually("the Cluster screen warns", || {
-        tab.page("cluster").contains("Not heard by the leader:")
+        tab.page("cluster").contains("A voter is not heard:")
     });
     cut_off.signal(Signal::CONT);
     eventually("it follows", || {

@@ -533,5 +533,5 @@
   told:
     - 'Error 5:52 /all_tools/limits/0/rolling a month has no fixed length…'
     - 'Error 6:47 /all_tools/limits/1/wait a call can wait from 1 to 50 seconds…'
-    - 'Error 7:35 /all_tools/limits/2/rolling `rolling` does not go with `max_in_flight`'
     - 'Note 7:23 /all_tools/limits/2/max_in_flight calls in flight are counted on each node…'
+    - 'Error 7:35 /all_tools/limits/2/rolling `rolling` does not go with `max_in_flight`'

@@ -106,6 +106,11 @@ fn a_grant_in_both_places_needs_its_entry_until_a_command_moves_it() {
     let set = || ask(&gate, &["grant", "set", "rotated", "--expires", "90d"]);
     assert!(!set().status.success() && is_rejected());
     assert!(reload(&original).status.success());
+    eventually("the gateway applies the newest rules", || {
+        let status = ask(&gate, &["cluster", "status", "--json"]);
+        let status: serde_json::Value = serde_json::from_slice(&status.stdout).unwrap_or_default();
+        status["led"]["rules_version"] == proto::command::RULES_VERSION
+    });
     assert_has(told(&set()), &["has moved"]);
     assert!(!fs::read_to_string(&path).unwrap().contains("id: rotated"));
     assert!(!is_rejected());

@@ -19,14 +19,6 @@ fn ten_thousand_unknown_keys_cause_one_fetch_and_known_tokens_go_on_while_it_han
         .view;
     let identities = daemon::identity::Identities::default();
     let verify = async |token: &str| identities.verify(&view.auth, token, unix_ms()).await;
-    let rest = issuer.token(json!({}));
-    let rest = rest.split_once('.').unwrap().1;
-    let unknown = |n: usize| {
-        format!(
-            "{}.{rest}",
-            issuer::encoded(format!(r#"{{"alg":"ES256","kid":"{n}"}}"#))
-        )
-    };
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
@@ -36,6 +28,15 @@ fn ten_thousand_unknown_keys_cause_one_fetch_and_known_tokens_go_on_while_it_han
         while verify(&issuer.token(json!({}))).await.is_err() {
             tokio::task::yield_now().await;
         }
+        // A token from before the last fetch would get 401, since its key cannot be new.
+        let rest = issuer.token(json!({}));
+        let rest = rest.split_once('.').unwrap().1;
+        let unknown = |n: usize| {
+            format!(
+                "{}.{rest}",
+                issuer::encoded(format!(r#"{{"alg":"ES256","kid":"{n}"}}"#))
+            )
+        };
         issuer.change(|state| (state.fault, state.asked) = (Fault::Hangs, Vec::new()));
         let (began, tokens) = (clock::instant(), Vec::from_iter((0..10_000).map(unknown)));
         let mut flood = std::pin::pin!(futures_util::future::join_all(
