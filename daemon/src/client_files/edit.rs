@@ -44,15 +44,14 @@ fn replace_in_json(file: &Document, new: &Replacements<'_>) -> anyhow::Result<St
 }
 
 fn replace_in_yaml(file: &Document, new: &Replacements<'_>) -> anyhow::Result<String> {
+    let keys = new.iter().map(|(entry, value)| {
+        let path = entry.keys.iter().map(|key| Step::Name(key)).collect();
+        (path, value::of_json(&file.origin.app.own_shape(value)))
+    });
     yaml_edit::edit(&file.text, |document| {
-        for (entry, value) in new {
-            let path: Vec<Step<'_>> = entry.keys.iter().map(|key| Step::Name(key)).collect();
-            let new = value::of_json(&file.origin.app.own_shape(value));
-            document.set_block(&path, new).context(
-                "its entries cannot be changed one by one: begin each on a line of its own, without anchors",
-            )?;
-        }
-        Ok(())
+        document.set_all(keys.collect()).context(
+            "its entries cannot be changed one by one: begin each on a line of its own, without anchors",
+        )
     })
 }
 

@@ -84,14 +84,15 @@ pub(crate) fn remove(text: &str, id: &str, loaded: &str) -> anyhow::Result<Strin
 pub(crate) fn revoke(text: &str, ids: &[&str]) -> anyhow::Result<String> {
     let grants = read(text).context("the file has errors")?;
     yaml_edit::edit(text, |document| {
+        let mut keys = Vec::new();
         for (index, grant) in grants.iter().enumerate() {
             if !grant.revoked && ids.contains(&grant.id.as_str()) {
                 let key = [Step::Item(index), Step::Field("revoked")];
                 let path = [list_in(document), &key].concat();
-                document.set(&path, value::node(doc::Value::Bool(true)))?;
+                keys.push((path, value::node(doc::Value::Bool(true))));
             }
         }
-        Ok(())
+        Ok(document.set_all(keys)?)
     })
 }
 

@@ -87,18 +87,33 @@ impl Text {
         self.commit(splices, path, |node| *node = new)
     }
 
-    /// Like [`Self::set`] for a key that exists, but in block style where the key has a line of its
-    /// own.
-    pub(crate) fn set_block(&mut self, path: &[Step<'_>], new: Node) -> Result<(), Obstacle> {
-        let (last, parent) = path.split_last().ok_or(Obstacle::Layout)?;
-        let at = self.get(parent).and_then(|node| index(node, *last));
-        let at = at.ok_or(Obstacle::Layout)?;
-        let collection = Collection::at(self, parent)?;
-        let splices = match collection.open {
-            Some(_) => collection.replace(at, &new),
-            None => collection.replace_by_block(at, &new),
-        };
-        self.commit(splices, path, |node| *node = new)
+    /// Gives each of these keys its value, or none of them. The mappings that have the keys must
+    /// exist. The text is read only once more, however many keys there are.
+    pub(crate) fn set_all(&mut self, keys: Vec<(Vec<Step<'_>>, Node)>) -> Result<(), Obstacle> {
+        let mut expected = self.root.clone();
+        let mut splices = Vec::new();
+        for (path, new) in keys {
+            let (last, parent) = path.split_last().ok_or(Obstacle::Layout)?;
+            let collection = Collection::at(self, parent)?;
+            let mapping = node_mut(&mut expected, parent).ok_or(Obstacle::Layout)?;
+            let at = index(mapping, *last);
+            let own = match at {
+                Some(at) if collection.open.is_none() && !members(&new).is_empty() => {
+                    collection.replace_by_block(at, &new)
+                }
+                Some(at) => collection.replace(at, &new),
+                None => collection.add(&value::around(key(*last), new.clone()), &[]),
+            };
+            splices.extend(own.ok_or(Obstacle::Layout)?);
+            match (&mut mapping.value, at) {
+                (Value::Map(entries), Some(at)) => entries[at].value = new,
+                (Value::Map(entries), None) => {
+                    entries.extend_from_slice(value::around(key(*last), new).entries());
+                }
+                _ => return Err(Obstacle::Layout),
+            }
+        }
+        self.accept(Some(splices), &expected)
     }
 
     /// Like [`Self::set`], but if only one member of the value changes, comes or goes, the others keep their layout and comments.
@@ -223,25 +238,32 @@ impl Text {
         change: impl FnOnce(&mut Node),
     ) -> Result<(), Obstacle> {
         let mut expected = self.root.clone();
-        let changed = path.iter().try_fold(&mut expected, |node, step| {
-            let at = index(node, *step)?;
-            match &mut node.value {
-                Value::Map(entries) => Some(&mut entries.get_mut(at)?.value),
-                Value::List(items) => items.get_mut(at),
-                _ => None,
-            }
-        });
-        change(changed.ok_or(Obstacle::Layout)?);
+        change(node_mut(&mut expected, path).ok_or(Obstacle::Layout)?);
+        self.accept(splices, &expected)
+    }
+
+    fn accept(&mut self, splices: Option<Splices>, expected: &Node) -> Result<(), Obstacle> {
         let text = splices.and_then(|splices| spliced(&self.text, splices));
         let text = text.ok_or(Obstacle::Layout)?;
         match doc::read(&text) {
-            Ok(read) if same(&read.root, &expected) => {
+            Ok(read) if same(&read.root, expected) => {
                 (self.text, self.root) = (text, read.root);
                 Ok(())
             }
             _ => Err(Obstacle::Layout),
         }
     }
+}
+
+fn node_mut<'n>(root: &'n mut Node, path: &[Step<'_>]) -> Option<&'n mut Node> {
+    path.iter().try_fold(root, |node, step| {
+        let at = index(node, *step)?;
+        match &mut node.value {
+            Value::Map(entries) => Some(&mut entries.get_mut(at)?.value),
+            Value::List(items) => items.get_mut(at),
+            _ => None,
+        }
+    })
 }
 
 fn key(step: Step<'_>) -> Option<&str> {

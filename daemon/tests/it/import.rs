@@ -148,7 +148,7 @@ fn new_entries_join_and_later_changes_stay() {
     );
     // Importing it once more does not lift its policy.
     project.import(&["--write"]).unwrap();
-    let grant = &project.json("tollgate.yaml")["grants"][0];
+    let grant = &project.json("tollgate.yaml")["grants"][2];
     assert_eq!(
         (&grant["id"], &grant["servers"]),
         (&json!("a-2"), &json!({ "a": "a" }))

@@ -105,24 +105,23 @@ impl Setup {
     }
 
     fn edit(&self, document: &mut Text) -> anyhow::Result<()> {
-        let grants = Step::Field("grants");
+        let grant =
+            |at: &usize, key| vec![Step::Field("grants"), Step::Item(*at), Step::Field(key)];
+        let mut policies = Vec::new();
         for ((at, server), policy) in &self.attached {
-            let path = [
-                grants,
-                Step::Item(*at),
-                Step::Field("servers"),
-                Step::Name(server),
-            ];
-            let place = document.get(&path).map(|node| node.at).unwrap_or_default();
-            document
-                .set(&path, value::text(policy))
-                .with_context(|| format!("{place}: write the name of the policy there yourself"))?;
+            let mut path = grant(at, "servers");
+            path.push(Step::Name(server));
+            policies.push((path, value::text(policy)));
         }
-        for at in &self.without_client {
-            let path = [grants, Step::Item(*at), Step::Field("client")];
-            // A grant works without its `client`, so an entry that cannot be edited stays as it is.
-            let _ = document.set(&path, value::text(&self.client));
+        if let Some((first, _)) = policies.first() {
+            let place = document.get(first).map(|node| node.at).unwrap_or_default();
+            let remedy = format!("{place}: write the name of the policy there yourself");
+            document.set_all(policies).context(remedy)?;
         }
+        let clients = self.without_client.iter();
+        let clients = clients.map(|at| (grant(at, "client"), value::text(&self.client)));
+        // A grant works without its `client`, so entries that cannot be edited stay as they are.
+        let _ = document.set_all(clients.collect());
         let mut baseline = json!({});
         if self.adds_baseline() {
             baseline = allow_all()["all_tools"].take();
