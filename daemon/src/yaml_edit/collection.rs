@@ -60,6 +60,12 @@ impl<'a> Collection<'a> {
         members(self.node).len()
     }
 
+    /// Whether its key has a word such as `null` or `~` in the place of members.
+    pub(super) fn is_written_null(&self) -> bool {
+        let colon = self.key.and_then(|key| self.source.colon_end(key));
+        self.node.value == Value::Null && colon.is_some_and(|end| !self.source.ends_line(end))
+    }
+
     fn is_list(&self) -> bool {
         matches!(self.node.value, Value::List(_))
     }

@@ -176,7 +176,11 @@ impl Text {
             }
             self.set(path, name.map_or(value::list([]), |_| value::map([])))?;
         }
-        let splices = Collection::at(self, path)?.add(&more, comments);
+        let collection = Collection::at(self, path)?;
+        if collection.is_written_null() {
+            return self.set(path, more);
+        }
+        let splices = collection.add(&more, comments);
         self.commit(splices, path, |node| match (&mut node.value, more.value) {
             (Value::Map(entries), Value::Map(more)) => entries.extend(more),
             (Value::List(items), Value::List(more)) => items.extend(more),
@@ -295,4 +299,50 @@ fn spliced(text: &str, mut splices: Splices) -> Option<String> {
         done = range.end;
     }
     Some(out + text.get(done..)?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_section_gains_a_member_in_any_layout() {
+        for (before, after) in [
+            (
+                "s:\n  a: 1\n# t\nt: 2\n",
+                "s:\n  a: 1\n  new: 1\n# t\nt: 2\n",
+            ),
+            ("s: # none\r\nt: 2", "s: # none\r\n  new: 1\r\nt: 2"),
+            ("s: ~\n", "s: { new: 1 }\n"),
+            ("s: { a: 1 }", "s: { a: 1, new: 1 }"),
+            (
+                "s:\n  a:\n  - |- # b\n    c\n\n    # d\n  # e\n",
+                "s:\n  a:\n  - |- # b\n    c\n\n    # d\n  new: 1\n  # e\n",
+            ),
+            ("t: >\n  #1\n", "t: >\n  #1\ns:\n  new: 1\n"),
+        ] {
+            let path = [Step::Field("s")];
+            let edited = edit(before, |text| {
+                Ok(text.add(&path, Some("new"), value::number(1))?)
+            });
+            assert_eq!(edited.unwrap(), after);
+        }
+    }
+
+    #[test]
+    fn an_anchor_goes_only_together_with_its_aliases() {
+        let replaced = |names: &[&'static str]| {
+            let keys = names.iter().map(|name| {
+                (
+                    vec![Step::Name(name)],
+                    value::map([("z", value::number(2))]),
+                )
+            });
+            edit("a:\n  x: &x 1\nb:\n  x: *x\n", |text| {
+                Ok(text.set_all(keys.collect())?)
+            })
+        };
+        assert!(replaced(&["a"]).is_err());
+        assert_eq!(replaced(&["a", "b"]).unwrap(), "a:\n  z: 2\nb:\n  z: 2\n");
+    }
 }

@@ -143,14 +143,18 @@ impl<'a> Source<'a> {
         let is_dash = |text: &str| text == "-" || text.starts_with("- ");
         let has_key = !is_dash(self.behind(start));
         let (mut end, mut at) = (self.line_end(start), self.next_line(start));
+        // Lines that are indented further than this belong to a block scalar, even after a `#`.
+        let mut scalar = begins_scalar(self.behind(start)).then_some(column);
         while at < self.text.len() {
             let (line, depth) = (self.behind(at).trim(), self.indentation(at).chars().count());
+            scalar = scalar.filter(|outer| line.is_empty() || depth > *outer);
             let continues = line.starts_with(['}', ']']) || (has_key && is_dash(line));
-            if !line.is_empty() && !line.starts_with('#') {
+            if !line.is_empty() && (scalar.is_some() || !line.starts_with('#')) {
                 if depth < column || (depth == column && !continues) {
                     break;
                 }
                 end = self.line_end(at);
+                scalar = scalar.or(begins_scalar(line).then_some(depth));
             }
             at = self.next_line(at);
         }
@@ -170,4 +174,11 @@ impl<'a> Source<'a> {
         }
         start
     }
+}
+
+/// Whether a line ends with the header of a block scalar, such as `|` or `>-`.
+fn begins_scalar(line: &str) -> bool {
+    let content = line.split(" #").next().unwrap_or_default().trim_end();
+    let header = content.trim_end_matches(|c: char| c.is_ascii_digit() || c == '+' || c == '-');
+    header.ends_with(" |") || header.ends_with(" >")
 }

@@ -205,7 +205,7 @@ fn gooses_extensions_move_and_the_rest_of_its_file_stays() {
         "{entry}"
     );
 
-    let shared = "extensions:\n  one: &same { type: stdio, cmd: cat }\n  other: *same\n";
+    let shared = "extensions:\n  one: &same { type: stdio, cmd: cat }\nother: *same\n";
     project.write(GOOSE, shared);
     assert_says(
         &project.import(&[GOOSE, "--write"]).unwrap_err(),

@@ -143,7 +143,7 @@ impl Setup {
                 // The empty comment is a blank line above the new section.
                 document.extend(&[], value::map([(section, new)]), &[String::new()])
             };
-            added.with_context(|| format!("nothing can be added to `{section}`"))?;
+            added.with_context(|| format!("nothing can be added to `{section}`: write that section in block style, and without anchors"))?;
         }
         Ok(())
     }
