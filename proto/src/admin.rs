@@ -488,7 +488,7 @@ pub struct Reloaded {
     /// The keys that have changed in the files, and take effect only with a restart.
     #[serde(default)]
     pub needs_restart: Vec<String>,
-    /// What the files have that does not apply, such as the entry of a grant that is stored.
+    /// What is probably not meant, such as an empty file of grants or the entry of a stored grant.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
 }

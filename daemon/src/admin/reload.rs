@@ -43,12 +43,15 @@ pub(super) async fn reload_files(state: &AdminState) -> Result<Reloaded, AdminEr
 }
 
 fn warnings(state: &AdminState) -> Vec<String> {
-    let view = state.views.load();
-    let all = view.as_ref().map_or(&[][..], |view| &view.warnings);
-    let mut shown: Vec<String> = all.iter().take(WARNINGS_MAX).cloned().collect();
-    if all.len() > WARNINGS_MAX {
-        let more = all.len() - WARNINGS_MAX;
-        shown.push(format!("there are {more} more: see `tollgate status`"));
+    let mut all = state.reload_state.warnings();
+    if let Some(view) = state.views.load() {
+        all.extend_from_slice(&view.warnings);
     }
-    shown
+    if all.len() > WARNINGS_MAX {
+        let more = all.split_off(WARNINGS_MAX).len();
+        all.push(format!(
+            "there are {more} more: see `tollgate check` and `tollgate status`"
+        ));
+    }
+    all
 }

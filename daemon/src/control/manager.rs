@@ -101,6 +101,8 @@ pub struct ReloadState {
     error: ArcSwapOption<String>,
     needs_restart: ArcSwap<Vec<String>>,
     files: ArcSwapOption<Loaded>,
+    /// The notes about grants that hide others, as of the last reload.
+    hidden_grants: ArcSwap<Vec<String>>,
     /// The ends that only this node's files give to stored grants, by the grants' ids.
     pub(crate) file_ends: ArcSwap<BTreeMap<String, FileEnd>>,
     /// The file and the life of the certificate that each listener serves.
@@ -116,6 +118,18 @@ impl ReloadState {
     /// The files that are in force.
     pub(crate) fn files(&self) -> Option<Arc<Loaded>> {
         self.files.load_full()
+    }
+
+    /// What the files that are in force have that is probably not meant.
+    pub(crate) fn warnings(&self) -> Vec<String> {
+        let files = self.files();
+        let remarks = files.iter().flat_map(|files| &files.remarks);
+        let warnings = remarks.filter(|own| own.problem.severity == proto::doc::Severity::Warning);
+        let mut all: Vec<String> = warnings
+            .map(|own| format!("{}:{}: {}", own.file, own.problem.at, own.problem.message))
+            .collect();
+        all.extend_from_slice(&self.hidden_grants.load());
+        all
     }
 
     /// Why it was rejected, or is only partly active.

@@ -48,9 +48,11 @@ impl ViewManager {
             tracing::warn!("{}", warning);
         }
         // Only a running gateway has both the grants of its files and the stored ones.
-        let is_new =
-            |own: &Grant| own.origin == DefinedIn::File && !self.files.has(Kind::Grant, &own.id);
-        for (_, note) in hidden_grants::notes(&view, is_new, |id| self.builder.rank(id)) {
+        let is_in_file = |own: &Grant| own.origin == DefinedIn::File;
+        let hidden = hidden_grants::notes(&view, is_in_file, |id| self.builder.rank(id));
+        let hidden: Arc<Vec<String>> = Arc::new(hidden.into_iter().map(|(_, note)| note).collect());
+        let known = self.targets.reload_state.hidden_grants.swap(hidden.clone());
+        for note in hidden.iter().filter(|note| !known.contains(note)) {
             tracing::warn!("{note}");
         }
         self.targets.reload_state.files.store(Some(files.clone()));

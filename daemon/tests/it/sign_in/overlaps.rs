@@ -95,6 +95,26 @@ fn a_stored_grant_that_wins_only_by_its_name_is_named_until_a_rank_decides() {
 }
 
 #[test]
+fn a_reload_names_the_stored_grant_that_a_file_hides() {
+    let (server, issuer) = (upstream(), Issuer::start());
+    let gate = start(&config(&server, &issuer.auth(), &json!([])));
+    let add = "grant add --id interns --who groups=interns --server s=quiet";
+    assert!(
+        ask(&gate, &add.split(' ').collect::<Vec<_>>())
+            .status
+            .success()
+    );
+    let wide = grant("wide", json!("everyone"), json!({ "s": "open" }));
+    gate.rewrite(&config(&server, &issuer.auth(), &json!([wide])));
+    // The gateway may have noticed the change before the first command.
+    for _ in 0..2 {
+        let reloaded = ask(&gate, &["reload"]);
+        assert!(reloaded.status.success());
+        assert_says(&String::from_utf8_lossy(&reloaded.stderr), "`interns`");
+    }
+}
+
+#[test]
 fn check_names_a_hidden_grant_and_counters_of_one_name_and_still_passes() {
     let limit = json!({ "limits": [{ "counter": "c", "window": "day", "max": 3 }] });
     let config = json!({
