@@ -31,6 +31,7 @@ class Limit:
 
     calls: int
     seconds: int
+    is_rolling: bool = False
 
 
 @dataclass
@@ -75,6 +76,8 @@ class Fleet:
         """Starts one node or three voters, and proves that each enforces its policy."""
         limits = [{"counter": "calls", "scope": "grant", "max": limit.calls,
                    "window": f"{limit.seconds}s"}] if limit else []
+        if limit and limit.is_rolling:
+            limits[0]["rolling"] = True
         condition = {"path": "args.height", "op": "lte", "value": calls.SIDE_MAX}
         rule = {"require": [{"conditions": [condition], "on_deny": calls.TOO_LARGE}],
                 "limits": limits}

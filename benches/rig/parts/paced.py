@@ -29,6 +29,7 @@ class Row:
     # A limit of a `minute` has the window of --paced-window.
     per: Literal["minute", "hour", "day"] | None = None
     has_slow_syncs: bool = False
+    is_rolling: bool = False
 
 
 # Rows that are compared with each other are neighbours, since a machine's speed drifts.
@@ -42,6 +43,7 @@ ROWS = {
     "three-redis": Row("redis", 3, "minute"),
     "three": Row("tollgate", 3),
     "three-minute": Row("tollgate", 3, "minute"),
+    "three-rolling": Row("tollgate", 3, "minute", is_rolling=True),
     "three-slow": Row("tollgate", 3, "minute", has_slow_syncs=True),
     "three-day": Row("tollgate", 3, "day"),
     "three-hour": Row("tollgate", 3, "hour"),
@@ -79,7 +81,7 @@ def _row(bench: Bench, rig: Rig, row: Row, binary: Path | None) -> Sample:
     options = bench.options
     fleet = Fleet(rig, bench.load_cores, options.loadtest, options.paced_agents,
                   options.paced_window)
-    limits = LONG_LIMITS | {"minute": Limit(WINDOW_CALLS, fleet.window)}
+    limits = LONG_LIMITS | {"minute": Limit(WINDOW_CALLS, fleet.window, row.is_rolling)}
     limit = limits[row.per] if row.per else None
     if binary:
         env = _slow_syncs(rig) if row.has_slow_syncs else None
@@ -92,8 +94,9 @@ def _row(bench: Bench, rig: Rig, row: Row, binary: Path | None) -> Sample:
                                f"nginx-{at}") for at in range(row.nodes)]
     _within_limit(fleet.introduce(nodes))
     if binary and row.per == "minute":
-        # A node may get quota for a window before that begins, and only if it has had calls.
-        least = fleet.window / 6
+        # A node may get quota for a window before that begins, and only if it has had calls. A
+        # rolling limit has its usual carry only after a whole window.
+        least = fleet.window if row.is_rolling else fleet.window / 6
         _within_limit(fleet.pace(nodes, least + -(time.time() + least) % fleet.window))
 
     sample = _paced(fleet, nodes, fleet.window * _measured_share(row))

@@ -84,7 +84,7 @@ with tempfile.TemporaryDirectory() as name:
                                   "--tollgate", f"a={TOLLGATE}")
     assert (status, failures) == (0, []), failures
     costs, latencies, full, killed = parts["paced"]
-    assert [len(table) for table in parts["paced"]] == [12, 12, 8, 2], parts
+    assert [len(table) for table in parts["paced"]] == [13, 13, 9, 2], parts
     assert all(sample["cpu_by_nginx"] > 0 for name, sample in costs.items() if name != "direct"), costs
     # No node may hold quota of so small a limit, and none needs any without a limit.
     assert costs["a, three-hour"]["waits"] > 0.5 and costs["a, three"]["waits"] == 0, costs

@@ -51,6 +51,9 @@ pub(super) async fn status(state: &AdminState, stops: Vec<admin::stop::Stop>) ->
         }),
     );
     warnings.extend(super::imported::lost_grants(state));
+    if state.limiter.lacks_rolling_limits() {
+        warnings.push("rolling limits deny every call until all voters are upgraded".to_owned());
+    }
     let draining = state.draining.load(Relaxed);
     let audit = &state.audit;
     Status {

@@ -137,6 +137,21 @@ fn a_caller_has_one_counter_over_all_servers() {
 }
 
 #[test]
+fn a_reset_ends_a_wait() {
+    let _simulation = Simulation::start();
+    let (gate, server, [token, _]) = gate_with(&rolling(1, "40s", Some("50s")));
+    let client = gate.client("s", &token);
+    assert_eq!(client.call("echo", json!({})).denial(), None);
+    let waiting = client.begin_call("echo", json!({}));
+    pause(Duration::from_secs(5));
+    assert_eq!(server.recorder().count("echo"), 1);
+    done(&gate, &["limits", "reset", "g0"]);
+    pause(Duration::from_secs(3));
+    assert_eq!(server.recorder().count("echo"), 2);
+    assert_eq!(waiting.reply().denial(), None);
+}
+
+#[test]
 fn a_condition_counts_from_a_reset() {
     let _simulation = Simulation::start();
     let (server, token) = (upstream(), new_token());

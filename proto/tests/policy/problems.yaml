@@ -535,3 +535,13 @@
     - 'Error 6:47 /all_tools/limits/1/wait a call can wait from 1 to 50 seconds…'
     - 'Note 7:23 /all_tools/limits/2/max_in_flight calls in flight are counted on each node…'
     - 'Error 7:35 /all_tools/limits/2/rolling `rolling` does not go with `max_in_flight`'
+
+- case: a rolling or waiting limit without the value
+  document: |
+    version: "1"
+    default: deny
+    all_tools:
+      limits:
+        - {counter: a, window: day, max: 1, rolling: null}
+  told:
+    - 'Error 5:50 /all_tools/limits/0/rolling …'

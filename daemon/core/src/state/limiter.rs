@@ -174,6 +174,11 @@ impl Limiter {
         self.shared.outages.keep_in(data_dir)
     }
 
+    /// Whether rolling limits deny every call, because a voter does not know them yet.
+    pub fn lacks_rolling_limits(&self) -> bool {
+        self.shared.has_undefined.load(Ordering::Acquire)
+    }
+
     /// The calls in flight that this process counts under a key.
     pub(crate) fn in_flight(&self, key: CounterKey) -> u64 {
         match &self.directory {

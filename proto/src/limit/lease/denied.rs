@@ -15,6 +15,8 @@ const VALID_NS: (u64, u64) = (250 * MS, 5_000 * MS);
 pub(super) struct RememberedDenial {
     /// The smallest amount that was refused.
     amount_min: u64,
+    /// The amount of the latest refusal, for which `limit` has the time to try again.
+    pub(super) amount: u64,
     /// What calls are told, as far as is known.
     limit: QuotaDenial,
     /// Calls up to this amount may fit once other nodes have returned what they hold.
@@ -54,7 +56,13 @@ impl RememberedDenial {
     /// Remembers a refusal. Repeated ones are remembered for longer each time.
     pub(super) fn remember(former: Option<Self>, refused: Refused, now_ns: u64, dice: u64) -> Self {
         let same = former.filter(|former| former.covers(refused.amount));
-        let recalled_ns = same.map_or(now_ns, |former| former.recalled_ns);
+        // Units leave a rolling limit's span and are leased again, so what other nodes hold after a
+        // refusal for good has not been recalled yet.
+        let fits = |held: u64| refused.remaining.saturating_add(held) >= refused.amount;
+        let is_held_anew =
+            |former: &Self| former.reach < refused.amount && refused.held.is_some_and(fits);
+        let recalled = same.filter(|former| !is_held_anew(former));
+        let recalled_ns = recalled.map_or(now_ns, |former| former.recalled_ns);
         let follows_recall = refused.sent_ns >= recalled_ns.saturating_add(refused.linger_ns);
         let reach = match refused.held {
             Some(held) => refused.remaining.saturating_add(held),
@@ -84,6 +92,7 @@ impl RememberedDenial {
         };
         Self {
             amount_min: same.map_or(refused.amount, |former| former.amount_min),
+            amount: refused.amount,
             limit: QuotaDenial::Limit {
                 remaining: refused.remaining,
                 lost: refused.lost,

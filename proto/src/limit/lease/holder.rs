@@ -281,6 +281,10 @@ impl Holder {
     /// The refusal that makes a request for this amount useless.
     fn remembered(&self, amount: u64, now: Now) -> Option<RememberedDenial> {
         let denied = self.denied.filter(|denied| denied.covers(amount))?;
+        if self.is_rolling() && amount != denied.amount {
+            // Each amount fits at another time, which only the ledger knows.
+            return None;
+        }
         // While a new request is on its way the last refusal still counts.
         let is_retried = |sent: InFlightRequest| matches!(sent.reason, RequestReason::Call(amount) if denied.covers(amount));
         let is_valid = denied.is_valid(now.boot_ns) || self.in_flight.is_some_and(is_retried);

@@ -425,6 +425,18 @@ fn a_silent_holder_makes_calls_wait_once_and_then_tells_them_to_try_again() {
 }
 
 #[test]
+fn quota_that_others_hold_again_after_a_final_refusal_is_waited_for() {
+    let mut node = Node::new();
+    node.wait(1, 0);
+    node.refuse(0, 0);
+    assert_eq!(node.denied(2), LIMIT);
+    node.wait(1, 3_000);
+    node.refuse(5, 3_000);
+    assert_eq!(node.holder.refusal(1, at(3_003)), None);
+    assert_eq!(node.poll(3_003), None);
+}
+
+#[test]
 fn under_earlier_rules_a_refusal_is_final_when_it_follows_a_recall() {
     let mut node = Node::new();
     node.breakdown = None;

@@ -166,7 +166,17 @@ impl Ledger {
             available = available.max(request.want).max(request.min);
         }
         let sharers = open.tally.others.saturating_add(1);
-        let mut share = want.min(available / sharers.saturating_mul(2));
+        let mut share = want.min(if span_ms.is_some() {
+            // The carry leaves little available at any time. Halving that for each node would make
+            // leases so small that calls wait, so all nodes are filled up to an equal part.
+            let own = open.row.out.saturating_sub(open.row.spent);
+            let unspent = available
+                .saturating_add(open.tally.held)
+                .saturating_add(own);
+            (unspent / sharers).saturating_sub(own)
+        } else {
+            available / sharers.saturating_mul(2)
+        });
         if self.rules >= 3 && want.is_multiple_of(MICRO) && min.is_multiple_of(MICRO) {
             // Where fractions can be counted but none is wanted, a fraction of a lease could not be spent.
             share = share.div_ceil(MICRO).saturating_mul(MICRO);
@@ -334,7 +344,12 @@ impl Ledger {
         let end_ms = counter.dates().map_or(end_ms, |dates| dates.end_ms);
         let mut tally = deductions.tally(counter, end_ms, Some(node));
         let last = self.counter_at(places.last);
-        if let Some(carry) = last.map(|last| self.carry(last)) {
+        if let Some(last) = last {
+            let carry = self.carry(last);
+            // The nodes of the last window will ask for their part of this one.
+            let earlier = last.rows().filter(|row| row.node != node && row.out > 0);
+            let earlier = earlier.filter(|row| self.nodes.is_live(row.session));
+            tally.others = tally.others.max(earlier.count() as u64);
             tally.used = tally.used.saturating_add(carry.used);
             tally.held = tally.held.saturating_add(carry.held);
             tally.lost = tally.lost.saturating_add(carry.lost);

@@ -29,6 +29,8 @@ const FLIGHT_PAUSE: Duration = Duration::from_millis(5);
 /// The least pause before a call is decided again. Its hint may be early, and the calls of a hook
 /// are in flight in other processes.
 const AGAIN_PAUSE: Duration = Duration::from_millis(20);
+/// The longest pause. A reset, a refund or a higher `max` can make room before the hinted time.
+const PAUSE_MAX: Duration = Duration::from_secs(1);
 
 /// What a call keeps from one wait to the next.
 #[derive(Default)]
@@ -108,7 +110,7 @@ impl Waiter {
                     sleep(FLIGHT_PAUSE).await;
                 }
             }
-            Awaited::Time(pause) => sleep(pause.max(AGAIN_PAUSE)).await,
+            Awaited::Time(pause) => sleep(pause.clamp(AGAIN_PAUSE, PAUSE_MAX)).await,
             Awaited::Turn | Awaited::Fewer(_) => sleep(AGAIN_PAUSE).await,
         }
         true

@@ -271,9 +271,8 @@ impl<'a> Checks<'a> {
         charges: &'c [Charge<'c>],
         is_behind: bool,
     ) -> Option<(&'c Charge<'c>, Awaited)> {
-        let charge = charges
-            .get(refused.index)
-            .filter(|_| refused.code == Code::Limit)?;
+        let may_fit_later = refused.code == Code::Limit || refused.unspent == Unspent::Held;
+        let charge = charges.get(refused.index).filter(|_| may_fit_later)?;
         let waited = self.waited().unwrap_or_default();
         let left = longest_wait(charges).saturating_sub(waited);
         if charge.limit.wait_ms == 0 || left.is_zero() || self.context.batch_index.is_some() {

@@ -640,6 +640,30 @@ fn a_refusal_of_a_rolling_limit_says_when_enough_has_left_the_span() {
 }
 
 #[test]
+fn the_nodes_of_a_rolling_limit_get_equal_parts_of_what_the_carry_leaves() {
+    let (mut ledger, first) = rolling();
+    let mut sessions = vec![first];
+    for number in 1..3 {
+        let session = ledger.open_session(node(number), 1, 0, 8).unwrap();
+        order(&mut ledger, session, request(0, 6, 6), 0);
+        sessions.push(session);
+    }
+    // Of the 24 units, four have left the span.
+    ledger.advance(START_MS + 12_500);
+    let before = ledger.used(counter(0));
+    let granted = sessions.into_iter().map(|session| {
+        let ahead = LeaseRequest {
+            waiting: false,
+            ..request(0, 3, 0)
+        };
+        let outcome = order(&mut ledger, session, ahead, 0);
+        outcome.status().unwrap().granted_total
+    });
+    let granted: Vec<_> = granted.collect();
+    assert_eq!((before, granted), (20, vec![3, 3, 3]));
+}
+
+#[test]
 fn after_a_recovery_a_rolling_limit_leases_nothing_in_the_next_window_either() {
     let (mut ledger, _) = rolling();
     ledger.recover_used_up(START_MS + 7_000);

@@ -26,18 +26,21 @@ pub(in crate::policy) struct LimitIn {
     /// `second`, `minute`, `hour`, `day`, `week`, `month` (UTC calendar) or a duration such as `90s`, `15m`; 1 s to
     /// 366 d. Required.
     window: Option<Spanned<String>>,
-    /// `max` holds in every span of the window's length, and not only between its borders. Not with `month`. Default:
-    /// `false`.
-    #[schemars(with = "Option<bool>")]
+    /// `max` holds in every span of the window's length, and not only between its borders. Not with
+    /// `month`. Default: `false`.
+    #[serde(default, deserialize_with = "with_value")]
+    #[schemars(with = "Option<bool>", !default)]
     rolling: Option<Spanned<bool>>,
-    /// A call that would fit within this time is delayed instead of denied, `1s` to `50s`. Default: no wait.
-    #[schemars(with = "Option<String>")]
+    /// A call that would fit within this time is delayed instead of denied, `1s` to `50s`. Default:
+    /// no wait.
+    #[serde(default, deserialize_with = "with_value")]
+    #[schemars(with = "Option<String>", !default)]
     wait: Option<Spanned<Any>>,
     /// Most that is counted in one window, 0 to 10^15 (10^9 with `increment_from` or fractions). Required.
     #[schemars(with = "Option<f64>", range(min = 0))]
     max: Option<Spanned<Any>>,
-    /// Over what is counted: one MCP session, one grant, one caller on all servers, one server, or the whole gateway.
-    /// Default: `grant`.
+    /// Over what is counted: one MCP session, one grant, one caller on all servers, one server, or
+    /// the whole gateway. Default: `grant`.
     scope: Option<ScopeIn>,
     /// What one call counts, more than 0, at most 6 decimals. Default: 1.
     #[schemars(with = "Option<f64>", range(min = 0.000_001))]
@@ -92,6 +95,13 @@ pub(in crate::policy) enum RefundOnIn {
     Http5xx,
     /// A tool result with `isError: true`.
     ToolError,
+}
+
+/// Rejects a key without a value, which would otherwise be taken for an absent one.
+fn with_value<'de, D: serde::Deserializer<'de>, T: Deserialize<'de>>(
+    from: D,
+) -> Result<Option<T>, D::Error> {
+    T::deserialize(from).map(Some)
 }
 
 /// Reads a limit; `None` if it has errors, which are in `diagnostics`.

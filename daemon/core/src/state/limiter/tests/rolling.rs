@@ -28,6 +28,26 @@ fn a_burst_before_a_border_counts_after_it_until_the_hinted_time() {
 }
 
 #[test]
+fn each_amount_is_told_its_own_time_to_try_again() {
+    run(async {
+        let limit = rolling(4);
+        let node = node(&[&limit]).await;
+        for (amount, ms) in [(1, 0), (3, 20_000)] {
+            admit(&node, charge(&limit, amount), later(ms))
+                .await
+                .unwrap();
+            node.sweep(later(ms + 3_000)).await;
+        }
+        let mut hints = Vec::new();
+        for amount in [1, 4, 1] {
+            let refused = admit(&node, charge(&limit, amount), later(30_000)).await;
+            hints.push(refused.unwrap_err().retry_after_ms.unwrap() / 10_000);
+        }
+        assert_eq!(hints, [3, 5, 3]);
+    });
+}
+
+#[test]
 fn a_caller_that_never_stops_gets_nearly_all_and_never_more_in_a_span() {
     run(async {
         let limit = rolling(30);
