@@ -29,6 +29,7 @@ enum Behaviour {
 struct State {
     mode: Behaviour,
     lines: Vec<String>,
+    writes: usize,
     synced: usize,
 }
 
@@ -41,6 +42,7 @@ impl TestSink {
         let state = State {
             mode,
             lines: Vec::new(),
+            writes: 0,
             synced: 0,
         };
         Self(Arc::new((Mutex::new(state), Condvar::new())))
@@ -72,6 +74,7 @@ impl Out for TestSink {
             .1
             .wait_while(self.state(), |s| s.mode == Behaviour::Hangs)
             .unwrap();
+        state.writes += 1;
         while let Some(line) = batch.line() {
             if state.mode == Behaviour::Fails {
                 return Err(io::ErrorKind::StorageFull.into());
@@ -305,6 +308,25 @@ fn rejections_are_written_ten_a_second_and_reason_and_never_take_a_place_of_a_ca
         assert_eq!(own + suppressed, 5_000);
         assert_eq!(suppressed, audit.suppressed());
         assert_eq!(own, 10);
+    });
+}
+
+#[test]
+fn steady_lines_are_written_in_few_batches_and_a_lone_line_at_once() {
+    clock::simulate(async {
+        let sleep_ms = |ms| tokio::time::sleep(Duration::from_millis(ms));
+        let sink = TestSink::new(Behaviour::Works);
+        let audit = sink.start(1_000);
+        for n in 0..500 {
+            audit.slot(SHORT).await.unwrap().write(&record(n));
+            sleep_ms(2).await;
+            assert!(sink.requests().len() as u128 + 21 > n, "line {n}");
+        }
+        assert!(sink.state().writes <= 30);
+        sleep_ms(100).await;
+        audit.slot(SHORT).await.unwrap().write(&record(500));
+        sleep_ms(1).await;
+        assert_eq!(sink.requests().len(), 501);
     });
 }
 

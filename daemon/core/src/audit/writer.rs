@@ -19,6 +19,9 @@ const LOG: &str = "daemon::audit::writer";
 /// How long lines are collected after some were written: a system call and a thread switch for each would cost more than
 /// making the lines. A single line is written at once.
 const GATHER: Duration = Duration::from_millis(5);
+/// That time doubles up to this for as long as lines keep coming, so that a steady load seldom
+/// wakes the writer.
+const GATHER_MAX: Duration = Duration::from_millis(40);
 /// How often the sink's housekeeping runs and suppressed counts are written.
 const TICK: Duration = Duration::from_millis(500);
 /// Pauses between tries of a sink that fails.
@@ -93,6 +96,7 @@ impl Writer {
         let mut tick = interval(TICK);
         tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let (mut gathering, mut ready_at) = (false, clock::tokio_instant());
+        let mut gather_for = GATHER;
         let mut gathered = pin!(sleep_until(clock::tokio_instant()));
         loop {
             let mut flushed = None;
@@ -134,8 +138,11 @@ impl Writer {
             let now = clock::tokio_instant();
             (gathering, ready_at) = (now < ready_at + GATHER, now);
             if gathering {
-                ready_at += GATHER;
+                ready_at += gather_for;
                 gathered.as_mut().reset(ready_at);
+                gather_for = (gather_for * 2).min(GATHER_MAX);
+            } else {
+                gather_for = GATHER;
             }
         }
     }
