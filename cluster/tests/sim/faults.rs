@@ -212,7 +212,7 @@ fn every_planted_fault_is_caught_by_the_invariant_that_is_named() {
             .find(|(planted, _, _)| *planted == fault)
             .unwrap_or_else(|| panic!("{fault:?} is not in the table"));
         let mut others = std::collections::BTreeSet::new();
-        let caught = (first..=SEEDS).find_map(|seed| {
+        let caught = (first..first + SEEDS).find_map(|seed| {
             let mut plan = Plan::new(seed);
             if !can_show(&plan, fault, invariant) {
                 return None;
