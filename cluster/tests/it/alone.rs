@@ -5,7 +5,6 @@ use cluster::{
     handle::{Error, OpenError},
     wire::{Counters, Operate},
 };
-use platform::clock;
 use proto::{
     control::{self, Kind},
     limit::{CounterKey, ledger::Refusal},
@@ -16,11 +15,12 @@ use std::fs;
 fn an_empty_directory_becomes_a_cluster_of_one_at_once() {
     run(async {
         let dir = tempfile::tempdir().unwrap();
-        let began = clock::instant();
-        let handle = open(dir.path()).unwrap();
+        // With an election timeout of years, only a node that takes the lead by itself can answer.
+        let mut patient = settings(dir.path());
+        patient.timing.election_ticks = 1 << 30;
+        let handle = cluster::node::open(patient).unwrap();
         let session = begin(&handle).await;
         let heard = lease(&handle, session, 1, 4).await;
-        assert!(clock::since(began).as_millis() < 2_000);
         assert_eq!(heard.verdict.unwrap().remaining, 6);
         for n in 1..=100 {
             lease(&handle, session, 1_000 + n, 1).await;
