@@ -66,7 +66,8 @@ def packages(trial):
 
 
 def source(trial):
-    [line] = book("From source")
+    """Installs the build for laptops. The gate's part `packages` tries the release build."""
+    line, _release = book("From source")
     built = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target/from-git"))
     # Only the libraries are kept between runs: Cargo would take the crates of an earlier commit for fresh.
     for fingerprint in built.glob("*/.fingerprint/tollgate-*"):
@@ -75,7 +76,9 @@ def source(trial):
     if trial.debug:
         # A debug build does not ask git for its commit.
         env["TOLLGATE_COMMIT"] = run("git", "rev-parse", "--short=10", "HEAD").strip()
-    command = line.strip().replace("$PWD", str(ROOT)) + (" --debug" if trial.debug else "")
+    command = line.strip().replace("$PWD", str(ROOT))
+    if trial.debug:
+        command = command.replace("--profile laptop", "--debug")
     run("sh", "-ec", command, env=env, cwd=trial.folder)
     trial.use([trial.folder / "bin/tollgate"])
     trial.protect_holds_a_call(trial.folder / "bin/tollgate")
