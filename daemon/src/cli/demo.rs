@@ -70,6 +70,7 @@ endpoints! {
     "flux-edit" "flux_edit_image.yaml" "catalogue: flux_edit_image, 30 a minute";
     "img2img" "img2img.json" "native: img2img, 30 a minute, and nothing else";
     "inpaint" "inpaint.json" "native: inpaint, 30 a minute, and nothing else";
+    "rolling" "rolling.yaml" "native: generate_image, 30 in any minute, and nothing else";
     "payments" "payments.json" "native: charges validated and budgeted by the day";
     "back-office" "payments.yaml" "Intercept: charges capped, deletions denied or hidden";
 }
@@ -313,20 +314,15 @@ fn welcome(address: SocketAddr, dir: &Path, tokens: &[String; 2]) -> String {
     for (id, token) in GRANTS.iter().zip(tokens) {
         let _ = writeln!(out, "  {id}  {token}");
     }
-    let prompt = json!({"prompt": "a tollgate in the fog"});
-    let image = curl(
-        address,
-        "images",
-        &tokens[0],
-        "generate_image",
-        prompt.clone(),
-    );
-    let limited = curl(address, "img2img", &tokens[0], "img2img", prompt);
+    let [image, limited] = ["images", "rolling"].map(|endpoint| {
+        let prompt = json!({"prompt": "a tollgate in the fog"});
+        curl(address, endpoint, &tokens[0], "generate_image", prompt)
+    });
     let dir = dir.display();
     let _ = write!(
         out,
         "\nCall a tool\n\n{image}\n\n\
-         See a limit: the 31st call within a minute is denied\n\n\
+         See a limit: the 31st call within any 60 seconds is denied\n\n\
          for n in $(seq 31); do {limited}; echo; done\n\n\
          Every request leaves a line in {dir}/audit.jsonl\n\
          What is used up:  tollgate limits show --socket {dir}/admin.sock\n\

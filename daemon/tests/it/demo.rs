@@ -19,9 +19,9 @@ fn the_grants_file_holds_the_tokens_that_were_printed_for_its_owner_alone() {
 }
 
 #[test]
-fn the_31st_image_within_a_minute_is_denied_in_the_published_words() {
+fn the_31st_image_within_any_minute_is_denied() {
     let demo = Demo::start();
-    let client = demo.client("images", "agent-a");
+    let client = demo.client("rolling", "agent-a");
     for n in 1..=30 {
         let reply = client.call("generate_image", json!({ "prompt": n.to_string() }));
         assert_eq!(reply.denial(), None, "{n}: {}", reply.text());
@@ -35,7 +35,8 @@ fn the_31st_image_within_a_minute_is_denied_in_the_published_words() {
         (&denial["code"], &denial["max"], &denial["remaining"]),
         (&json!("limit"), &json!(30), &json!(0))
     );
-    assert!(denial["retryAfterMs"].as_u64().unwrap() <= 60_000);
+    // A call counts from its report, which follows it by a few seconds.
+    assert!(denial["retryAfterMs"].as_u64().unwrap() <= 65_000);
     assert_eq!(result["isError"], true);
     let text = result["content"][0]["text"].as_str().unwrap();
     assert!(
@@ -44,7 +45,7 @@ fn the_31st_image_within_a_minute_is_denied_in_the_published_words() {
     );
     // The other grant is not touched.
     assert_eq!(
-        demo.client("images", "agent-b")
+        demo.client("rolling", "agent-b")
             .call("generate_image", json!({ "prompt": "b" }))
             .denial(),
         None

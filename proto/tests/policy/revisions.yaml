@@ -9,6 +9,8 @@
 - {file: inpaint.json, revision: "8856fe6b164e5e20"}
 - {file: payments.json, revision: "0a1830d0486908a8"}
 - {file: payments.yaml, revision: "52cc1ef71482cda8"}
+# Release 0.3.0 is the first that reads this one.
+- {file: rolling.yaml, revision: "22514e652781e2c0"}
 
 - case: native, nothing but what is required
   revision: "b4957ebbc17958d6"
