@@ -60,7 +60,8 @@ def packages(trial):
     run("tar", "-xzf", one(files, "*.debug.tar.gz"), "--strip-components=1", "-C", prefix)
     symbols = (line.split() for line in run("nm", prefix / "bin/tollgate.debug").splitlines())
     address = next(symbol[0] for symbol in symbols if "6daemon3cli6run_as" in symbol[-1])
-    assert "daemon/src/cli/mod.rs" in run("addr2line", "--inlines", "--exe", prefix / "bin/tollgate", address)
+    found = run("addr2line", "--functions", "--inlines", "--exe", prefix / "bin/tollgate", address)
+    assert ("daemon/src/cli/mod.rs" if trial.has_shipped_build else "run_as") in found, found
     listed = {component["name"] for component in json.loads(one(files, "*.cdx.json").read_text())["components"]}
     assert {"rustls", "raft", "hdrhistogram"} <= listed and not {"proptest", "criterion"} & listed, listed
 

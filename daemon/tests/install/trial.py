@@ -98,6 +98,11 @@ class Trial:
         places = ("npm_config_cache", "UV_CACHE_DIR", "XDG_STATE_HOME", "XDG_RUNTIME_DIR")
         return os.environ | {name: str(self.folder / name) for name in places}
 
+    @property
+    def has_shipped_build(self) -> bool:
+        """Only the profile `dist` is made small and has line numbers. The gate passes the release build."""
+        return not self.binaries or self.binaries.name == "dist"
+
     def within(self, name):
         (self.folder / name).mkdir()
         return Trial(self.folder / name, self.binaries, self.debug, too_large=self.too_large)
@@ -120,7 +125,7 @@ class Trial:
         run("sha256sum", "--check", "SHA256SUMS", cwd=out)
         for path in out.iterdir():
             is_exempt = self.debug or "dev" in options or path.name.endswith(".debug.tar.gz")
-            if not is_exempt and path.stat().st_size > 20_000_000:
+            if self.has_shipped_build and not is_exempt and path.stat().st_size > 20_000_000:
                 self.too_large.append(path.name)
         return out
 
