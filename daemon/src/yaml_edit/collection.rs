@@ -149,7 +149,8 @@ impl<'a> Collection<'a> {
                 Some(vec![(end..end, block(&indent))])
             }
             (None, Some(last)) => {
-                let (start, end) = (self.start(last)?, self.end(last)?);
+                let start = self.start(last)?;
+                let end = source.inner_comments_end(start, self.end(last)?);
                 Some(vec![(end..end, block(&spaces(start)))])
             }
             (Some(_), Some(last)) => self.add_to_flow(last, more),

@@ -319,6 +319,14 @@ mod tests {
                 "s:\n  a:\n  - |- # b\n    c\n\n    # d\n  # e\n",
                 "s:\n  a:\n  - |- # b\n    c\n\n    # d\n  new: 1\n  # e\n",
             ),
+            (
+                "s:\n  a: |+\n    b\n\nt: 2\n",
+                "s:\n  a: |+\n    b\n\n  new: 1\nt: 2\n",
+            ),
+            (
+                "s:\n  a:\n    b: 1\n    # c: 2\n  # d\n",
+                "s:\n  a:\n    b: 1\n    # c: 2\n  new: 1\n  # d\n",
+            ),
             ("t: >\n  #1\n", "t: >\n  #1\ns:\n  new: 1\n"),
         ] {
             let path = [Step::Field("s")];

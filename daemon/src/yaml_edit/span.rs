@@ -144,19 +144,37 @@ impl<'a> Source<'a> {
         let has_key = !is_dash(self.behind(start));
         let (mut end, mut at) = (self.line_end(start), self.next_line(start));
         // Lines that are indented further than this belong to a block scalar, even after a `#`.
-        let mut scalar = begins_scalar(self.behind(start)).then_some(column);
+        let mut scalar = Scalar::begun_by(self.behind(start), column);
         while at < self.text.len() {
             let (line, depth) = (self.behind(at).trim(), self.indentation(at).chars().count());
-            scalar = scalar.filter(|outer| line.is_empty() || depth > *outer);
+            scalar = scalar.filter(|scalar| line.is_empty() || depth > scalar.outer);
+            if line.is_empty() && scalar.is_some_and(|scalar| scalar.keeps_empty_lines) {
+                end = self.line_end(at);
+            }
             let continues = line.starts_with(['}', ']']) || (has_key && is_dash(line));
             if !line.is_empty() && (scalar.is_some() || !line.starts_with('#')) {
                 if depth < column || (depth == column && !continues) {
                     break;
                 }
                 end = self.line_end(at);
-                scalar = scalar.or(begins_scalar(line).then_some(depth));
+                scalar = scalar.or(Scalar::begun_by(line, depth));
             }
             at = self.next_line(at);
+        }
+        end
+    }
+
+    /// The end of the comment lines that directly follow a member's end and are indented further
+    /// than its start, such as a key that is commented out. Without any, this is the member's end.
+    pub(super) fn inner_comments_end(&self, start: usize, mut end: usize) -> usize {
+        let column = self.before(start).chars().count();
+        while self.next_line(end) < self.text.len() {
+            let next = self.next_line(end);
+            let is_comment = self.behind(next).trim_start().starts_with('#');
+            if !is_comment || self.indentation(next).chars().count() <= column {
+                break;
+            }
+            end = self.line_end(next);
         }
         end
     }
@@ -176,9 +194,22 @@ impl<'a> Source<'a> {
     }
 }
 
-/// Whether a line ends with the header of a block scalar, such as `|` or `>-`.
-fn begins_scalar(line: &str) -> bool {
-    let content = line.split(" #").next().unwrap_or_default().trim_end();
-    let header = content.trim_end_matches(|c: char| c.is_ascii_digit() || c == '+' || c == '-');
-    header.ends_with(" |") || header.ends_with(" >")
+/// A block scalar, which a header such as `|` or `>-` begins.
+#[derive(Clone, Copy)]
+struct Scalar {
+    /// The indentation of the header's line.
+    outer: usize,
+    /// The header has a `+`, so empty lines at the end belong to the value.
+    keeps_empty_lines: bool,
+}
+
+impl Scalar {
+    fn begun_by(line: &str, outer: usize) -> Option<Self> {
+        let content = line.split(" #").next().unwrap_or_default().trim_end();
+        let header = content.trim_end_matches(|c: char| c.is_ascii_digit() || c == '+' || c == '-');
+        (header.ends_with(" |") || header.ends_with(" >")).then(|| Self {
+            outer,
+            keeps_empty_lines: content[header.len()..].contains('+'),
+        })
+    }
 }
