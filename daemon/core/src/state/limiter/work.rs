@@ -174,8 +174,11 @@ impl LimiterState {
 
     /// Defines the rolling limits once the cluster's rules have them. Runs until it is dropped.
     pub(super) async fn follow_rules(&self) {
+        // A single node switches to new rules just after its start, and denies until it knows that.
+        let mut pause = UPGRADE_PAUSE / 64;
         while !matches!(self.handle.applies_rules(ROLLING_RULES).await, Ok(true)) {
-            sleep(UPGRADE_PAUSE).await;
+            sleep(pause).await;
+            pause = (pause * 2).min(UPGRADE_PAUSE);
         }
         lock(&self.allowances).ask_for_present_windows();
         loop {
