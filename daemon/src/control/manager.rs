@@ -24,7 +24,7 @@ use crate::{
     metrics::Metrics,
     settings::Settings,
     tls::{ListenerTls, validity::Validity},
-    view::{ActiveView, Server, View},
+    view::{ALL_SERVERS, ActiveView, Server, View},
 };
 use arc_swap::{ArcSwap, ArcSwapOption};
 use cluster::handle::{ControlFreshness, Handle};
@@ -594,7 +594,9 @@ impl ViewManager {
         let ends = self.builder.file_ends.unstored();
         targets.reload_state.file_ends.store(ends.into());
         let (control, unresolved) = (view.control, view.unresolved.len());
-        targets.metrics.set_servers(view.servers.keys().cloned());
+        let merged = proto::id::ServerName::new(ALL_SERVERS);
+        let names = view.servers.keys().cloned().chain([merged]);
+        targets.metrics.set_servers(names);
         self.revision = targets.views.activate(Arc::new(view));
         targets.metrics.view(self.revision, control, unresolved);
         (targets.sweep_sessions)(clock::now());

@@ -253,6 +253,10 @@ fn no_gauge_is_about_what_is_not_configured_and_no_stream_counts_as_a_call() {
     ] {
         assert!(!has(absent), "{absent}");
     }
+    let mut merged = gate.client("s", &token);
+    merged.path = "/mcp".into();
+    merged.initialize("2025-11-25");
+    assert!(has("tollgate_in_flight{server=\"*\"}"));
 }
 
 #[test]
