@@ -1,6 +1,7 @@
 //! How commands reach a running gateway, and print its replies.
 
 use super::admin_url::AdminUrl;
+use super::nearby::Purpose;
 use crate::admin::{self, AdminAddress, ClientError, running::Starting};
 use anyhow::Context as _;
 use bytes::Bytes;
@@ -169,7 +170,12 @@ impl Gateway {
 
     /// Whether there is no gateway to ask, so that a command reads the state of `protect`.
     pub(super) fn reads_protected(&self) -> bool {
-        !self.is_named() && super::nearby::reads_protected()
+        !self.is_named() && super::nearby::reads_protected(Purpose::Lookup)
+    }
+
+    /// The same for a command that must fail while a gateway is stopped.
+    pub(super) fn monitors_protected(&self) -> bool {
+        !self.is_named() && super::nearby::reads_protected(Purpose::Monitor)
     }
 
     pub(super) fn is_remote(&self) -> anyhow::Result<bool> {

@@ -104,7 +104,8 @@ pub struct AuditArgs {
 
 impl AuditArgs {
     fn reads_wraps(&self) -> bool {
-        self.wrap || self.files.is_empty() && self.state.is_none() && self.gateway.reads_protected()
+        self.wrap
+            || self.files.is_empty() && self.state.is_none() && self.gateway.monitors_protected()
     }
 
     fn protected_server(&self) -> Option<ProtectedServer> {

@@ -80,6 +80,9 @@ pub struct CheckArgs {
     /// Report names of a configuration that the gateway with this admin socket has stored too
     #[arg(long, value_name = "SOCKET", alias = "log-of")]
     cluster_of: Option<PathBuf>,
+    /// Check the rules of your protected servers, even if there is a gateway
+    #[arg(long, conflicts_with_all = ["files", "config", "cluster_of"])]
+    wrap: bool,
     /// Print one JSON object, with `fine`, `problems`, `decisions` and `report`
     #[arg(long)]
     json: bool,
@@ -124,7 +127,12 @@ pub fn run(mut args: CheckArgs) -> anyhow::Result<ExitCode> {
         args.files.extend(args.config.take());
     }
     let mut out = Findings::new(args.json);
-    if args.files.is_empty() && !args.asks_more() && Gateway::configured(None).reads_protected() {
+    let names_nothing = args.files.is_empty() && !args.asks_more();
+    anyhow::ensure!(
+        names_nothing || !args.wrap,
+        "--wrap only checks the rules of `protect`: leave it out, and name a file"
+    );
+    if names_nothing && (args.wrap || Gateway::configured(None).monitors_protected()) {
         for warning in unused_policies()? {
             out.remark("warning", warning);
         }

@@ -48,6 +48,9 @@ enum Command {
         /// Only counters whose limit (server/policy/tool/counter), scope value or key contains this, those of the grant with
         /// this id, or the one with this key; `*` stands for any characters. A grant's id matches no longer id
         filter: Option<String>,
+        /// Show the counters of your protected servers, even if there is a gateway
+        #[arg(long)]
+        wrap: bool,
     },
     /// Show the fullest counters first
     ///
@@ -56,6 +59,9 @@ enum Command {
         /// How many
         #[arg(default_value_t = 10, value_name = "N")]
         count: usize,
+        /// Show the counters of your protected servers, even if there is a gateway
+        #[arg(long)]
+        wrap: bool,
     },
     /// Give back what dead nodes held of a counter in its present window
     ///
@@ -95,17 +101,21 @@ struct Which {
 /// Runs `tollgate limits`.
 pub fn run(args: LimitsArgs) -> anyhow::Result<ExitCode> {
     let gateway = &args.gateway;
-    let show = |filter: Option<String>, top| {
+    let show = |filter: Option<String>, top, wrap: bool| {
+        anyhow::ensure!(
+            !(wrap && gateway.is_named()),
+            "--wrap reads no gateway: leave it out, or name no gateway"
+        );
         let is_filtered = filter.is_some();
         let (filter, pattern) = super::filter::split(filter);
         let query = GetLimits { filter, top };
-        let is_local = gateway.reads_protected();
+        let is_local = wrap || gateway.monitors_protected();
         let mut limits = if is_local {
             overview::limits(&query)?
         } else {
             gateway.call(&query)?
         };
-        if let (Some(text), None) = (&query.filter, &pattern) {
+        if let (Some(text), None, false) = (&query.filter, &pattern, is_local) {
             leave_out_longer_ids(gateway, &mut limits, text)?;
         }
         let unwanted = limits.counters.extract_if(.., |counter| {
@@ -135,8 +145,8 @@ pub fn run(args: LimitsArgs) -> anyhow::Result<ExitCode> {
         Ok(ExitCode::from(u8::from(limits.problem.is_some())))
     };
     match args.command {
-        Command::Show { filter } => show(filter, None),
-        Command::Top { count } => show(None, Some(count)),
+        Command::Show { filter, wrap } => show(filter, None, wrap),
+        Command::Top { count, wrap } => show(None, Some(count), wrap),
         Command::Credit {
             which,
             allow_excess,

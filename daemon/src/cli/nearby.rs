@@ -16,13 +16,24 @@ use std::{
     sync::OnceLock,
 };
 
+/// What a command's answer is used for.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Purpose {
+    /// Its success can be taken to mean that a gateway is well. So it fails while a gateway is
+    /// stopped, even if its user also runs `protect`, and it has the flag `--wrap`.
+    Monitor,
+    /// It only looks something up.
+    Lookup,
+}
+
 /// Whether the state of `protect` answers in the place of a gateway. This is decided, and said,
 /// once for all that a command reads.
-pub(super) fn reads_protected() -> bool {
+pub(super) fn reads_protected(purpose: Purpose) -> bool {
     static CHOSEN: OnceLock<bool> = OnceLock::new();
     *CHOSEN.get_or_init(|| {
-        let is_chosen = !crate::sys::HAS_GATEWAY
-            || overview::is_in_use() && !expects_gateway() && !has_stopped_gateway();
+        let must_fail = || purpose == Purpose::Monitor && has_stopped_gateway();
+        let is_chosen =
+            !crate::sys::HAS_GATEWAY || overview::is_in_use() && !expects_gateway() && !must_fail();
         if is_chosen {
             remark!("No gateway is configured or running. Using the state of `tollgate protect`.");
         }
@@ -40,7 +51,6 @@ fn expects_gateway() -> bool {
         || !running::elsewhere().is_empty()
 }
 
-/// A monitor of a gateway must fail when that has stopped, even if its user also runs `protect`.
 fn has_stopped_gateway() -> bool {
     let stopped = stopped_gateways::any().inspect(|(configuration, link)| {
         remark!(

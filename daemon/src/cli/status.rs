@@ -64,7 +64,7 @@ pub fn run(args: StatusArgs) -> anyhow::Result<ExitCode> {
     if args.ready {
         return report_readiness(&args.gateway);
     }
-    if args.wrap || args.gateway.reads_protected() {
+    if args.wrap || args.gateway.monitors_protected() {
         let status = overview::Protection::read(WRAP_CHECKS)?;
         args.gateway.print(&status, protection_text)?;
         return Ok(ExitCode::from(u8::from(!status.is_fine())));

@@ -26,6 +26,12 @@
     for command in status check audit 'limits show'; do tollgate $command >/dev/null; echo $?; done
   corrects:
     3dc3db6: It reported the protected servers as fine in the gateway's place.
+- name: protected servers can be looked up while a gateway is stopped
+  run: |
+    echo '{"mcpServers":{"d":{"command":"cat"}}}' >.mcp.json
+    tollgate protect .mcp.json --yes >/dev/null
+    up; down
+    for command in 'server list' 'policy list' 'status --wrap'; do tollgate $command >/dev/null; echo $?; done
 - name: a rejected reload fails the command and the status, and calls go on
   run: |
     up; echo 'tols: {}' >>gate/tollgate.yaml

@@ -71,6 +71,27 @@ fn each_command_answers_without_a_gateway_and_says_what_it_has_read() {
 }
 
 #[test]
+fn beside_a_stopped_gateway_monitors_fail_and_their_remedy_works() {
+    let laptop = used_laptop();
+    let links = laptop.path("home/.local/state/tollgate-gateways");
+    fs::create_dir_all(&links).unwrap();
+    std::os::unix::fs::symlink(laptop.path("home/shop/.mcp.json"), format!("{links}/a")).unwrap();
+    for (monitor, part) in [
+        ("status", "demo Claude Code"),
+        ("audit", "delete_customer"),
+        ("check", "baseline.yaml: fine"),
+        ("limits show", "demo/echo/calls"),
+        ("limits top", "demo/echo/calls"),
+    ] {
+        assert_says(&laptop.run_in("home", monitor).unwrap_err(), "add --wrap");
+        assert_says(&answer(&laptop, &format!("{monitor} --wrap")), part);
+    }
+    for lookup in ["tools demo", "server list", "policy list", "approvals"] {
+        assert_says(&answer(&laptop, lookup), SOURCE);
+    }
+}
+
+#[test]
 fn they_answer_before_any_server_has_started() {
     let laptop = Laptop::protected();
     for line in OF_A_GATEWAY.into_iter().chain(["audit --by tool"]) {
