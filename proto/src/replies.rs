@@ -262,7 +262,7 @@ impl Awaited<'_> {
             ResponseKind::Skills => rules.has_sections || self.screens(),
             ResponseKind::Unknown => self.request == RequestKind::Stream && rules.guards_lists(),
             ResponseKind::Suggestions(_) => rules.has_sections,
-            ResponseKind::Of(..) | ResponseKind::OfTask(_) => false,
+            ResponseKind::Of(..) | ResponseKind::OfTask(_) | ResponseKind::SkillFile(_) => false,
         })
     }
 

@@ -6,7 +6,7 @@ use crate::{
     mcp::{
         DefinitionKind, PassedMethods,
         overrides::ToolOverrides,
-        skills::{DIRECTORY_READ, SKILLS_GET, SKILLS_LIST},
+        skills::{self, DIRECTORY_READ, SKILLS_EXTENSION, SKILLS_GET, SKILLS_LIST},
     },
     policy::{
         Policy, Rating,
@@ -41,6 +41,8 @@ pub enum ResponseKind {
     Suggestions(Option<Box<[u8]>>),
     /// The entries of skills.
     Skills,
+    /// This file of a skill, for a client that has declared the extension and so checks digests.
+    SkillFile(Box<str>),
 }
 
 impl ResponseKind {
@@ -52,6 +54,13 @@ impl ResponseKind {
         {
             let fits = params.len() <= suggestions::BYTES_MAX;
             return Self::Suggestions(fits.then(|| params.into()));
+        }
+        if let Some(target) = target
+            && target.kind == TargetKind::Resource
+            && skills::is_file(target.name)
+            && request.declares_extension(SKILLS_EXTENSION)
+        {
+            return Self::SkillFile(target.name.into());
         }
         Self::of(request.method, target)
     }
@@ -103,6 +112,10 @@ impl ReplyRules {
     pub fn new(response: ResponseKind, policy: Option<&Policy>) -> Self {
         let target = match &response {
             ResponseKind::Of(kind, name) => Some(Target { kind: *kind, name }),
+            ResponseKind::SkillFile(name) => Some(Target {
+                kind: TargetKind::Resource,
+                name,
+            }),
             ResponseKind::OfTask(name) => Some(Target {
                 kind: TargetKind::Tool,
                 name,
@@ -144,7 +157,11 @@ impl ReplyRules {
     /// has.
     #[inline]
     pub(super) fn makes_private(&self) -> bool {
-        self.has_sections && matches!(self.response, ResponseKind::Of(TargetKind::Resource, _))
+        self.has_sections
+            && matches!(
+                self.response,
+                ResponseKind::Of(TargetKind::Resource, _) | ResponseKind::SkillFile(_)
+            )
     }
 
     /// Whether a list may have entries that the client must not see as they are.

@@ -7,7 +7,7 @@ use super::{
 };
 use crate::{
     mask::{DeclaredHandles, Unsearchable, with_note},
-    mcp::{self, Era, skills},
+    mcp::{self, Era},
     policy::{Policy, RPC_DENIED, TargetKind},
     scan::{Kind, Object, loose, repair},
 };
@@ -157,10 +157,8 @@ fn refused_skill(
     rules: &ReplyRules,
     awaited: &Awaited<'_>,
 ) -> Option<Vec<u8>> {
-    let ResponseKind::Of(TargetKind::Resource, uri) = &rules.response else {
-        return None;
-    };
-    let response = skills::is_file(uri).then(|| loose::read(message))??;
+    let is_skill_file = matches!(rules.response, ResponseKind::SkillFile(_));
+    let response = is_skill_file.then(|| loose::read(message))??;
     (response.kind == Kind::Result).then(|| {
         let why = format!(
             "{change} this file of a skill, which would then not match its digest. Change the \

@@ -93,6 +93,7 @@ pub(super) fn cut(
     let is_tool = match kind {
         _ if result.text("resultType").as_deref() == Some("input_required") => return None,
         ResponseKind::Of(kind, _) => *kind == TargetKind::Tool,
+        ResponseKind::SkillFile(_) => false,
         ResponseKind::Unknown | ResponseKind::OfTask(_) | ResponseKind::Suggestions(_)
             if LISTS.iter().any(|key| result.get(key).is_some()) =>
         {

@@ -80,6 +80,13 @@ impl<'a> Envelope<'a> {
         members.into_iter().flatten().map(|(key, _)| key)
     }
 
+    /// Whether the client's capabilities in this message have the extension with this name.
+    pub fn declares_extension(&self, name: &str) -> bool {
+        self.capabilities
+            .and_then(|all| Value::new(all).get("extensions")?.get(name))
+            .is_some()
+    }
+
     /// The id, if this is a request.
     #[inline]
     pub fn request_id(&self) -> Option<&'a [u8]> {

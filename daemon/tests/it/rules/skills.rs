@@ -75,6 +75,12 @@ fn with_skills(reads_directories: bool) -> Value {
     json!({ "resources": {}, "extensions": { SKILLS: { "directoryRead": reads_directories } } })
 }
 
+/// The parameters with which a client that uses the extension reads a file.
+fn as_skill(uri: &str) -> Value {
+    let capabilities = json!({ "extensions": { SKILLS: {} } });
+    json!({ "uri": uri, "_meta": { proto::mcp::META_CAPABILITIES: capabilities } })
+}
+
 fn entry(server: &Scripted) -> Value {
     json!({ "url": format!("http://{}/mcp", server.address) })
 }
@@ -245,7 +251,10 @@ fn a_skill_that_a_mask_would_change_is_refused_with_that_reason() {
         assert_eq!(uris(&listed["result"]["skills"]), [REFUNDS, PAYROLL, CARDS]);
         let described = agent.about("skills/get", CARDS);
         assert_eq!(described["result"]["skill"]["uri"], CARDS);
-        let refused = agent.about("resources/read", CARDS);
+        if !agent.is_modern {
+            return assert!(!json!([listed, described]).to_string().contains(&card()));
+        }
+        let refused = agent.request("resources/read", as_skill(CARDS));
         let why = refused["error"]["message"].as_str().unwrap_or_default();
         assert!(
             why.contains("a mask would change this file of a skill"),
@@ -256,11 +265,22 @@ fn a_skill_that_a_mask_would_change_is_refused_with_that_reason() {
                 .to_string()
                 .contains(&card())
         );
-        let whole = agent.about("resources/read", REFUNDS);
+        let whole = agent.request("resources/read", as_skill(REFUNDS));
         assert_eq!(
             whole["result"]["contents"],
             json!([{ "uri": REFUNDS, "text": REFUNDS }])
         );
+    });
+}
+
+#[test]
+fn a_client_without_the_extension_gets_a_skills_file_masked_like_any_resource() {
+    let keys = json!({ "all_tools": { "mask": [{ "find": ["card"] }] } });
+    on_every_way(&with_skills(true), &keys, |agent, _| {
+        let read = agent.about("resources/read", CARDS);
+        let text = read["result"]["contents"][0]["text"].as_str();
+        assert!(text.is_some_and(|text| text.contains("[masked")), "{read}");
+        assert!(!read.to_string().contains(&card()), "{read}");
     });
 }
 
@@ -271,9 +291,7 @@ fn a_skills_file_is_refused_rather_than_cut() {
     let (gate, token) = gate_before(&entry(&shop), true, &keys);
     let uri = format!("skill://long/{}", "a".repeat(700));
     let client = gate.client("s", &token);
-    let refused = client
-        .modern("resources/read", json!({ "uri": uri }))
-        .text();
+    let refused = client.modern("resources/read", as_skill(&uri)).text();
     assert!(
         refused.contains("`result_max` would cut this file"),
         "{refused}"

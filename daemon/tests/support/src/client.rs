@@ -195,7 +195,10 @@ impl Client {
     /// A modern request's body.
     pub fn modern_body(method: &str, mut params: Value) -> Value {
         params["_meta"]["io.modelcontextprotocol/protocolVersion"] = json!("2026-07-28");
-        params["_meta"]["io.modelcontextprotocol/clientCapabilities"] = json!({});
+        let capabilities = &mut params["_meta"]["io.modelcontextprotocol/clientCapabilities"];
+        if capabilities.is_null() {
+            *capabilities = json!({});
+        }
         json!({ "jsonrpc": "2.0", "id": 1, "method": method, "params": params })
     }
 

@@ -31,7 +31,7 @@ pub fn apply(
     progress.pins_revision = pins.as_ref().map(|pins| pins.revision());
     progress.rules = None;
     let policy = progress.policy.as_deref().filter(|policy| policy.uses.any);
-    let is_call = matches!(response, ResponseKind::Of(..));
+    let is_call = matches!(response, ResponseKind::Of(..) | ResponseKind::SkillFile(_));
     let is_watched = server.rules.is_pinned() && response == ResponseKind::Definitions;
     let hides_by_risk =
         || (progress.policy.as_deref()).is_some_and(|policy| policy.hides_by_risk());

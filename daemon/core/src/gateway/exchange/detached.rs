@@ -109,10 +109,7 @@ pub fn expect_task(
     call: &Envelope<'_>,
     request: RequestId,
 ) -> Option<Box<Registration>> {
-    let extensions = call
-        .capabilities
-        .and_then(|all| Value::new(all).get("extensions"));
-    let is_expected = call.task || extensions.is_some_and(|all| all.get(TASKS_EXTENSION).is_some());
+    let is_expected = call.task || call.declares_extension(TASKS_EXTENSION);
     is_expected.then(|| {
         let name = format!("beginning {request}");
         let tool = call.name.as_deref().map(str::to_owned);
