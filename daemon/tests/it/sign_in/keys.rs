@@ -77,7 +77,7 @@ fn tokens_of_a_key_that_is_long_gone_get_401_and_leave_the_fetch_to_the_next_key
     let gate = start(&config(&server, &issuer.auth(), &staff("open")));
     let gone = Key::new("ES256", "k0");
     for times in [
-        json!({ "iat": now_s() - 300 }),
+        json!({ "iat": now_s() - 600 }),
         json!({ "iat": null, "exp": now_s() - 300 }),
     ] {
         let token = gone.sign(&Value::Null, &issuer.claims(&times));
@@ -100,6 +100,16 @@ fn a_new_key_is_fetched_for_a_token_that_its_issuer_has_dated_back() {
     issuer.change(|state| state.keys.push(next.jwk()));
     let claims = issuer.claims(&json!({ "iat": now_s() - 300 }));
     assert_eq!(echo(&gate, &next.sign(&Value::Null, &claims)).status, 200);
+}
+
+#[test]
+fn a_token_that_is_dated_back_gets_503_while_its_new_key_cannot_be_fetched() {
+    let (server, issuer) = (upstream(), Issuer::start());
+    let gate = start(&config(&server, &issuer.auth(), &staff("open")));
+    issuer.change(|state| state.fault = Fault::Down);
+    let claims = issuer.claims(&json!({ "iat": now_s() - 300 }));
+    let token = Key::new("ES256", "k2").sign(&Value::Null, &claims);
+    assert_eq!([(); 2].map(|()| echo(&gate, &token).status), [503; 2]);
 }
 
 #[test]

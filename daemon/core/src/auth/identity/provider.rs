@@ -35,6 +35,8 @@ const LOG: &str = "daemon::identity::provider";
 const FETCH_WAIT: Duration = Duration::from_secs(2);
 /// After a fetch that failed or that a token asked for, no token can ask for another for this long.
 const QUIET: Duration = Duration::from_secs(30);
+/// How far a new token's `iat` may lie in the past. Microsoft Entra ID dates tokens back by five minutes.
+const BACKDATING_MS: u64 = 300_000 + LEEWAY_MS;
 /// How long keys are used before they are fetched again: at least, without `Cache-Control`, and at most.
 const RENEWAL: [Duration; 3] = [
     Duration::from_secs(300),
@@ -142,13 +144,13 @@ impl Provider {
                 .send_modify(|state| state.due = state.due.min(Some(soon)));
             is_current = true;
         } else if is_doubted {
-            // An old token's key is probably gone, but some issuers date new tokens back.
-            is_current = self.fetch_now(self.predates_keys(jwt, LEEWAY_MS)).await;
+            let is_old = self.predates_keys(jwt);
+            is_current = self.fetch_now(is_old).await;
             if is_current {
                 signature = check();
             }
-            // `iat` has whole seconds.
-            is_current |= self.predates_keys(jwt, 1_000);
+            // The last fetch would have shown an old token's key.
+            is_current |= is_old;
             // A token without `kid` announces no new key, so keys that are in order suffice to refuse it.
             let state = self.state.borrow();
             is_current |= jwt.key_id.is_none()
@@ -189,11 +191,11 @@ impl Provider {
         jwt.key_id.iter().any(|id| state.withdrawn.contains(id))
     }
 
-    /// Whether the token was issued more than this long before the keys were last fetched.
-    fn predates_keys(&self, jwt: &Jwt<'_>, by_ms: u64) -> bool {
+    /// Whether the token was surely issued before the keys were last fetched.
+    fn predates_keys(&self, jwt: &Jwt<'_>) -> bool {
         let fetched_ms = self.published().and_then(|own| own.fetched_ms);
         let times = jwt.claims.issued_ms().zip(fetched_ms);
-        times.is_some_and(|(issued_ms, fetched_ms)| issued_ms + by_ms <= fetched_ms)
+        times.is_some_and(|(issued_ms, fetched_ms)| issued_ms + BACKDATING_MS <= fetched_ms)
     }
 
     pub(super) async fn metadata(self: &Arc<Self>) -> Result<Arc<Metadata>, String> {
