@@ -19,6 +19,8 @@ pub(crate) struct GrantEntry {
     pub(crate) file: String,
     pub(crate) at: Pos,
     pub(crate) revoked: bool,
+    /// It is a revocation that its file had before it became empty.
+    pub(crate) is_kept: bool,
     pub(crate) expires_ms: Option<u64>,
     /// See [`written`]. As text it takes far less memory than as a tree.
     pub(crate) written: String,

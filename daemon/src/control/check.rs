@@ -229,6 +229,15 @@ fn check_document(
             "the grant `{name}` ends at {end} by its `expires` in {place}: change or remove that first"
         )));
     }
+    if kind == Kind::Grant
+        && stored.is_none()
+        && let Some(place) = files.grant_places.get(name).filter(|own| own.is_kept)
+    {
+        return Err(Objection::Taken(format!(
+            "the grant `{name}` is a revocation that stays in force while {} is empty: write `[]` into that file, and reload",
+            place.file
+        )));
+    }
     if change.body.is_some() && files.has(kind, name) && !is_copy {
         return Err(Objection::Taken(format!(
             "{a_kind} `{name}` is in this node's files: give it another name, or remove it from the files first"

@@ -150,3 +150,33 @@ fn a_revocation_does_not_wait_for_policies_to_be_compiled() {
     assert!(!gate.log().contains("reload rejected"), "{}", gate.log());
     assert_eq!(kept.call("echo", json!({})).denial(), None);
 }
+
+#[test]
+fn a_command_that_meets_a_revocation_of_an_emptied_file_says_how_to_lift_it() {
+    let (upstream, dir) = (upstream(), tempfile::tempdir().unwrap());
+    let file = dir.path().join("grants.yaml");
+    let grant = json!({ "id": "old", "token_sha256": new_token().sha256, "revoked": true, "servers": { "s": "p" } });
+    fs::write(&file, json!([grant]).to_string()).unwrap();
+    let config = format!(
+        "servers: {{s: {{url: '{}'}}}}\npolicies: {{p: {{inline: {{version: 1, default: allow}}}}}}\ngrants_files: [grants.yaml]\n",
+        upstream.url()
+    );
+    let gate = Gate::start_in(dir, &config);
+    let reload_with = |text| {
+        fs::write(&file, text).unwrap();
+        assert!(ask(&gate, &["reload"]).status.success());
+    };
+    let create = ["grant", "create", "--id", "old", "--server", "s=p"];
+    reload_with("");
+    for arguments in [&create[..], &["grant", "delete", "old"]] {
+        let refused = ask(&gate, arguments);
+        let said = told(&refused);
+        assert!(
+            !refused.status.success() && said.contains("grants.yaml is empty: write `[]`"),
+            "{said}"
+        );
+    }
+    reload_with("[]");
+    let created = ask(&gate, &create);
+    assert!(created.status.success(), "{}", told(&created));
+}

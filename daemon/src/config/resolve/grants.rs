@@ -258,6 +258,9 @@ impl Resolver<'_> {
             // An entry that has moved to another file counts there.
             if let Some(grant) = grant.filter(|own| !known.ids.contains_key(&own.id.value)) {
                 self.in_file(file.clone(), |resolver| resolver.grant(&grant, known));
+                if let Some(place) = known.ids.get_mut(&grant.id.value) {
+                    place.is_kept = true;
+                }
             }
         }
         // Nobody could mend a problem of these entries, and none must hold up a reload.
@@ -278,6 +281,7 @@ impl Resolver<'_> {
             file: self.file.clone(),
             at: raw.id.at,
             revoked: grant.revoked,
+            is_kept: false,
             expires_ms: grant.expires_ms,
             written: grant_entry::written(raw),
         };
