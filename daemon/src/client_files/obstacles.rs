@@ -28,7 +28,7 @@ pub(crate) const SIGN_IN_KEYS: &[&str] = &[
 #[rustfmt::skip]
 const DESCRIPTIVE_KEYS: &[&str] = &[
     "disabled", "enabled", "description", "name", "displayName", "display_name", "title", "comment", "note", "notes",
-    "gallery", "version", "bundled", "metadata",
+    "gallery", "version", "bundled", "metadata", "id", "icon", "tags", "homepage",
 ];
 
 /// Keys that a client applies by itself, in the same way to a command and to a URL.

@@ -188,7 +188,8 @@ fn a_url_stays_if_its_client_merges_a_key_into_it_that_is_not_known() {
 
 #[test]
 fn comments_and_the_clients_own_settings_are_carried_over() {
-    let own = json!({ "_comment": "Ours.", "alwaysLoad": true, "timeout": 9000, "unused": null });
+    let own = json!({ "_comment": "Ours.", "alwaysLoad": true, "timeout": 9000, "unused": null,
+        "id": "shop", "icon": "shop.png", "tags": ["sales"], "homepage": "https://example.com" });
     let mut entry = with_token("a");
     entry
         .as_object_mut()
