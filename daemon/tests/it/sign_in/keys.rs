@@ -113,6 +113,24 @@ fn a_token_that_is_dated_back_gets_503_while_its_new_key_cannot_be_fetched() {
 }
 
 #[test]
+fn a_withdrawn_key_that_comes_back_is_fetched_for_its_first_token() {
+    let (server, issuer, next) = (upstream(), Issuer::start(), Key::new("ES256", "k2"));
+    let gate = start(&config(&server, &issuer.auth(), &staff("open")));
+    issuer.change(|state| state.keys = vec![next.jwk()]);
+    let token = next.sign(&Value::Null, &issuer.claims(&json!({})));
+    eventually("the next key is known", || {
+        echo(&gate, &token).status == 200
+    });
+    issuer.change(|state| state.keys.push(issuer.key.jwk()));
+    eventually("the first key is known again", || {
+        let status = echo(&gate, &issuer.token(json!({}))).status;
+        assert_ne!(status, 401, "a client would throw its good token away");
+        status == 200
+    });
+    assert_eq!(issuer.asked("/keys"), 3);
+}
+
+#[test]
 fn a_new_key_under_the_old_id_causes_one_fetch() {
     let (server, issuer) = (upstream(), Issuer::start());
     let gate = start(&config(&server, &issuer.auth(), &staff("open")));

@@ -58,7 +58,7 @@ struct State {
     is_fetching: bool,
     /// `None`: at once.
     due: Option<Instant>,
-    /// For recent tokens, and for those from before the last fetch.
+    /// For recent tokens, and for those of a withdrawn key or from before the last fetch.
     quiet_until: [Option<Instant>; 2],
     /// Why the last fetch failed.
     problem: Option<String>,
@@ -135,16 +135,10 @@ impl Provider {
                 .map_or(Signature::UnknownKey, |known| known.keys.check(jwt))
         };
         let (mut signature, mut is_current) = (check(), self.has_file());
-        let is_doubted = !is_current && !matches!(signature, Signature::Good(_));
-        if is_doubted && self.was_withdrawn(jwt) {
-            // Such tokens must not use up the fetch that the next key needs. An issuer may bring a
-            // key back, so the keys are renewed soon all the same.
-            let soon = clock::instant() + QUIET;
-            self.state
-                .send_modify(|state| state.due = state.due.min(Some(soon)));
-            is_current = true;
-        } else if is_doubted {
-            let is_old = self.predates_keys(jwt);
+        if !is_current && !matches!(signature, Signature::Good(_)) {
+            // An issuer may bring a key back, so old tokens cause fetches too. They have a pause of
+            // their own, which leaves a fetch for the next key.
+            let is_old = self.was_withdrawn(jwt) || self.predates_keys(jwt);
             is_current = self.fetch_now(is_old).await;
             if is_current {
                 signature = check();
