@@ -42,7 +42,7 @@ pub(super) fn write(label: &str, digits: u16, is_in_uri: bool, out: &mut Vec<u8>
 pub(super) fn end_of_first(text: &[u8]) -> Option<usize> {
     memchr::memmem::find_iter(text, OPENING).find_map(|start| {
         let end = run_end(text, start + OPENING.len(), is_label_byte) + " 0000]".len();
-        has_own_text(text.get(start..end).filter(|own| own.ends_with(b"]"))?).then_some(end)
+        has_placeholder(text.get(start..end).filter(|own| own.ends_with(b"]"))?).then_some(end)
     })
 }
 
@@ -69,12 +69,14 @@ pub fn without_partial_placeholder(text: &str) -> &str {
 pub fn is_written_back(json: &[u8]) -> bool {
     let mut text = std::borrow::Cow::Borrowed(json);
     for _ in 0..LEVELS_MAX {
-        if has_own_text(&text) || has_placeholder_in_base64(&text) {
+        let has_word = has_word(&text);
+        if has_word && has_placeholder(&text) || has_cut(&text) || has_placeholder_in_base64(&text)
+        {
             return true;
         }
         if escapes::hiding(&text).next().is_some() {
             text = escapes::decoded(&text).into();
-        } else if let Some(plain) = has_word(&text).then(|| Unescaped::of(&text)).flatten() {
+        } else if let Some(plain) = has_word.then(|| Unescaped::of(&text)).flatten() {
             text = plain.text.into();
         } else {
             break;
@@ -90,8 +92,7 @@ fn has_word(text: &[u8]) -> bool {
     PLACEHOLDER.find(text).is_some()
 }
 
-fn has_own_text(text: &[u8]) -> bool {
-    static CUT: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new(CUT_OPENING));
+fn has_placeholder(text: &[u8]) -> bool {
     let is_whole = |at: usize| match &text[at + WORD.len()..] {
         [b' ', rest @ ..] if text[..at].ends_with(b"[") => {
             let label = run_end(rest, 0, is_label_byte);
@@ -109,11 +110,16 @@ fn has_own_text(text: &[u8]) -> bool {
         }),
         _ => false,
     };
+    PLACEHOLDER.find_iter(text).any(is_whole)
+}
+
+fn has_cut(text: &[u8]) -> bool {
+    static CUT: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new(CUT_OPENING));
     let has_count = |at: usize| {
         text.get(at + CUT_OPENING.len())
             .is_some_and(u8::is_ascii_digit)
     };
-    PLACEHOLDER.find_iter(text).any(is_whole) || CUT.find_iter(text).any(has_count)
+    CUT.find_iter(text).any(has_count)
 }
 
 /// An agent that copies a masked blob sends its placeholders in Base64. That encodes three bytes
@@ -142,7 +148,7 @@ fn has_placeholder_in_base64(text: &[u8]) -> bool {
                 .flatten(),
         );
         plain.retain(|byte| *byte != 0);
-        has_own_text(&plain)
+        has_placeholder(&plain) || has_cut(&plain)
     })
 }
 
