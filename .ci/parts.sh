@@ -2,6 +2,8 @@
 # Runs the parts of .ci/long and keeps their results. It needs common.sh; .ci/parts-test tests it.
 
 resume=false
+# These parts need no clock, so they run at the lowest priority beside the others, which often leave a core idle.
+without_a_clock=()
 
 # Prints the commit, with a suffix if the tree differs from it.
 revision() {
@@ -35,23 +37,51 @@ run_part() {
   echo "$verdict ($((SECONDS - began)) s)" >"$record.result"
 }
 
+# Whether a part can be left out, because it has passed at this revision.
+is_done() { $resume && [[ $2 != *-dirty ]] && grep -qs '^passed (' "target/long/$2/$1.result"; }
+
 # Runs the named parts, prints a summary, and fails unless all have passed. Never call it after `if`
 # or before `||`: Bash ignores `set -e` there, so a part would go on after a failed command.
 run_parts() {
-  local name at record summary=() status=0
-  trap 'exit 130' INT
+  local name at summary=() status=0
+  local -A records=() beside=()
+  trap 'kill -- "${beside[@]/#/-}" 2>/dev/null || true; exit 130' INT TERM
+  at=$(revision)
   for name in "$@"; do
+    if (($# > 1)) && [[ " ${without_a_clock[*]} " == *" $name "* ]] && ! is_done "$name" "$at"; then
+      step "$name runs beside the other parts"
+      records[$name]=target/long/$at/$name
+      mkdir -p "target/long/$at"
+      # With a process group of its own, all of it can be ended.
+      set -m
+      (
+        renice -n 19 -p $BASHPID
+        run_part "$name" "${records[$name]}" "$at"
+      ) </dev/null >/dev/null &
+      beside[$name]=$!
+      set +m
+    fi
+  done
+  for name in "$@"; do
+    [[ ! -v beside[$name] ]] || continue
     at=$(revision)
-    record=target/long/$at/$name
+    records[$name]=target/long/$at/$name
     mkdir -p "target/long/$at"
-    if $resume && [[ $at != *-dirty ]] && grep -qs '^passed (' "$record.result"; then
+    if is_done "$name" "$at"; then
       step "$name has already passed at $at"
     else
       step "$name"
-      run_part "$name" "$record" "$at"
+      run_part "$name" "${records[$name]}" "$at"
     fi
-    grep -q '^passed' "$record.result" || status=1
-    summary+=("$name" "$(<"$record.result")" "$record.log")
+  done
+  for name in "${!beside[@]}"; do
+    step "the rest of $name"
+    wait "${beside[$name]}"
+    cat "${records[$name]}.log"
+  done
+  for name in "$@"; do
+    grep -q '^passed' "${records[$name]}.result" || status=1
+    summary+=("$name" "$(<"${records[$name]}.result")" "${records[$name]}.log")
   done
   step summary
   printf '%-14s %-22s %s\n' "${summary[@]}"
