@@ -32,6 +32,8 @@
     tollgate protect .mcp.json --yes >/dev/null
     up; down
     for command in 'server list' 'policy list' 'status --wrap'; do tollgate $command >/dev/null; echo $?; done
+  corrects:
+    e75d3df: It had no `status --wrap`, and the two lists failed without a gateway.
 - name: a rejected reload fails the command and the status, and calls go on
   run: |
     up; echo 'tols: {}' >>gate/tollgate.yaml
