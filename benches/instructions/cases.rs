@@ -213,8 +213,10 @@ fn request(gateway: Gateway, connect: fn(SocketAddr) -> Ends) -> Work {
 
 fn list() -> Work {
     let mut fleet = Fleet::start();
+    let first = fleet.open(0);
+    (0..WARM_LISTS).for_each(|_| fleet.list(&first));
+    // Lists are reused only in a session's first seconds, which the first list takes under valgrind.
     let agent = fleet.open(0);
-    (0..WARM_LISTS).for_each(|_| fleet.list(&agent));
     let fleet = RefCell::new(fleet);
     Work {
         bytes: fleet::SERVERS * fleet::LIST.len(),
