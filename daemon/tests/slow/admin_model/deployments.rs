@@ -237,7 +237,8 @@ impl World {
         let [mail, robot, guest] = self.tokens.each_ref().map(|own| own.text.clone());
         let interns_win = model.do_interns_win == Some(true);
         let crowded = json!({ "sub": "carol", "_claim_names": { "groups": "src1" } });
-        let slept = self.issuer.token(json!({ "iat": now_s() - 300 }));
+        // After a restart only the date shows that this is no backdated token of a new key.
+        let slept = self.issuer.token(json!({ "iat": now_s() - 600 }));
         let expired = self
             .issuer
             .token(json!({ "iat": now_s() - 900, "exp": now_s() - 300 }));
