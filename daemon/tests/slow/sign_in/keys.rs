@@ -28,7 +28,8 @@ fn ten_thousand_unknown_keys_cause_one_fetch_and_known_tokens_go_on_while_it_han
         while verify(&issuer.token(json!({}))).await.is_err() {
             tokio::task::yield_now().await;
         }
-        let rest = issuer.token(json!({}));
+        // A token that is dated before the last fetch would get 401, since its key cannot be new.
+        let rest = issuer.token(json!({ "iat": null }));
         let rest = rest.split_once('.').unwrap().1;
         let unknown = |n: usize| {
             format!(
