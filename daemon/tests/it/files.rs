@@ -153,7 +153,8 @@ fn a_revocation_does_not_wait_for_policies_to_be_compiled() {
 
 #[test]
 fn a_command_that_meets_a_revocation_of_an_emptied_file_says_how_to_lift_it() {
-    let (upstream, dir) = (upstream(), tempfile::tempdir().unwrap());
+    let upstream = upstream();
+    let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("grants.yaml");
     let grant = json!({ "id": "old", "token_sha256": new_token().sha256, "revoked": true, "servers": { "s": "p" } });
     fs::write(&file, json!([grant]).to_string()).unwrap();

@@ -104,7 +104,8 @@ fn a_new_key_is_fetched_for_a_token_that_its_issuer_has_dated_back() {
 
 #[test]
 fn a_token_that_is_dated_back_gets_503_while_its_new_key_cannot_be_fetched() {
-    let (server, issuer) = (upstream(), Issuer::start());
+    let server = upstream();
+    let issuer = Issuer::start();
     let gate = start(&config(&server, &issuer.auth(), &staff("open")));
     issuer.change(|state| state.fault = Fault::Down);
     let claims = issuer.claims(&json!({ "iat": now_s() - 300 }));
@@ -114,7 +115,9 @@ fn a_token_that_is_dated_back_gets_503_while_its_new_key_cannot_be_fetched() {
 
 #[test]
 fn a_withdrawn_key_that_comes_back_is_fetched_for_its_first_token() {
-    let (server, issuer, next) = (upstream(), Issuer::start(), Key::new("ES256", "k2"));
+    let server = upstream();
+    let issuer = Issuer::start();
+    let next = Key::new("ES256", "k2");
     let gate = start(&config(&server, &issuer.auth(), &staff("open")));
     issuer.change(|state| state.keys = vec![next.jwk()]);
     let token = next.sign(&Value::Null, &issuer.claims(&json!({})));

@@ -35,7 +35,8 @@ const LOG: &str = "daemon::identity::provider";
 const FETCH_WAIT: Duration = Duration::from_secs(2);
 /// After a fetch that failed or that a token asked for, no token can ask for another for this long.
 const QUIET: Duration = Duration::from_secs(30);
-/// How far a new token's `iat` may lie in the past. Microsoft Entra ID dates tokens back by five minutes.
+/// How far a new token's `iat` may lie in the past. Microsoft Entra ID dates tokens back by five
+/// minutes.
 const BACKDATING_MS: u64 = 300_000 + LEEWAY_MS;
 /// How long keys are used before they are fetched again: at least, without `Cache-Control`, and at most.
 const RENEWAL: [Duration; 3] = [
