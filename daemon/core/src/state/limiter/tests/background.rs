@@ -155,7 +155,11 @@ fn under_a_new_session_limits_are_defined_again_and_nothing_old_is_spent() {
 #[test]
 fn the_nodes_own_task_prefetches_so_that_no_call_waits() {
     run(async {
-        let limit = Arc::new(plain(1, 100_000));
+        // A window of an hour has no allowance, which would cover all these calls without a lease.
+        let limit = Arc::new(Limit {
+            kind: Kind::Rate(Window::Duration(3_600_000)),
+            ..plain(1, 1_000_000)
+        });
         let node = node(&[&limit]).await;
         let work = tokio::spawn(node.limiter.run());
         let mut waited = 0;
