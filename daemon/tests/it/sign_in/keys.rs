@@ -2,6 +2,7 @@
 
 use rustix::process::Signal;
 use serde_json::{Value, json};
+use std::time::Duration;
 use support::{
     issuer::{Fault, Issuer, Key, changed, now_s},
     operator::done,
@@ -94,6 +95,7 @@ fn tokens_of_a_key_that_is_long_gone_get_401_and_leave_the_fetch_to_the_next_key
 
 #[test]
 fn a_new_key_is_fetched_for_a_token_that_its_issuer_has_dated_back() {
+    let _simulation = Simulation::start();
     let (server, issuer) = (upstream(), Issuer::start());
     let gate = start(&config(&server, &issuer.auth(), &staff("open")));
     let next = Key::new("ES256", "k2");
@@ -114,22 +116,22 @@ fn a_token_that_is_dated_back_gets_503_while_its_new_key_cannot_be_fetched() {
 }
 
 #[test]
-fn a_withdrawn_key_that_comes_back_is_fetched_for_its_first_token() {
+fn a_withdrawn_key_that_comes_back_is_fetched_as_soon_as_the_pause_is_over() {
+    let _simulation = Simulation::start();
     let server = upstream();
     let issuer = Issuer::start();
     let next = Key::new("ES256", "k2");
     let gate = start(&config(&server, &issuer.auth(), &staff("open")));
     issuer.change(|state| state.keys = vec![next.jwk()]);
     let token = next.sign(&Value::Null, &issuer.claims(&json!({})));
-    eventually("the next key is known", || {
-        echo(&gate, &token).status == 200
-    });
+    assert_eq!(echo(&gate, &token).status, 200);
+
+    // A token that is rejected during the pause must not begin another one.
+    pause(Duration::from_secs(20));
+    assert_eq!(echo(&gate, &issuer.token(json!({}))).status, 401);
+    pause(Duration::from_secs(12));
     issuer.change(|state| state.keys.push(issuer.key.jwk()));
-    eventually("the first key is known again", || {
-        let status = echo(&gate, &issuer.token(json!({}))).status;
-        assert_ne!(status, 401, "a client would throw its good token away");
-        status == 200
-    });
+    assert_eq!(echo(&gate, &issuer.token(json!({}))).status, 200);
     assert_eq!(issuer.asked("/keys"), 3);
 }
 

@@ -53,14 +53,38 @@ struct Published {
     fetched_ms: Option<u64>,
 }
 
+/// Limits how often tokens cause a fetch. Old tokens are those of a withdrawn key, or from before the last fetch.
+#[derive(Default)]
+struct FetchPauses {
+    /// Until then, only a recent token can cause a fetch, so that old ones do not hold up the next key.
+    any: Option<Instant>,
+    /// The end of the pause after the last fetch for a recent token.
+    recent: Option<Instant>,
+}
+
+impl FetchPauses {
+    /// Returns whether a token may cause a fetch now, and if so begins the pause.
+    fn admit(&mut self, is_old: bool, now: Instant) -> bool {
+        let is_over = |pause: Option<Instant>| pause.is_none_or(|until| until <= now);
+        if is_over(self.any) {
+            self.any = Some(now + QUIET);
+        } else if is_old || !is_over(self.recent) {
+            return false;
+        }
+        if !is_old {
+            self.recent = Some(now + QUIET);
+        }
+        true
+    }
+}
+
 #[derive(Default)]
 struct State {
     published: Option<Arc<Published>>,
     is_fetching: bool,
     /// `None`: at once.
     due: Option<Instant>,
-    /// For recent tokens, and for those of a withdrawn key or from before the last fetch.
-    quiet_until: [Option<Instant>; 2],
+    pauses: FetchPauses,
     /// Why the last fetch failed.
     problem: Option<String>,
     failures: u32,
@@ -137,8 +161,7 @@ impl Provider {
         };
         let (mut signature, mut is_current) = (check(), self.has_file());
         if !is_current && !matches!(signature, Signature::Good(_)) {
-            // An issuer may bring a key back, so old tokens cause fetches too. They have a pause of
-            // their own, which leaves a fetch for the next key.
+            // An issuer may bring a key back, so old tokens cause fetches too.
             let is_old = self.was_withdrawn(jwt) || self.predates_keys(jwt);
             is_current = self.fetch_now(is_old).await;
             if is_current {
@@ -262,14 +285,7 @@ impl Provider {
     /// Joins the fetch that runs, or begins one unless it is too soon. Returns whether one succeeded in time.
     async fn fetch_now(self: &Arc<Self>, is_for_old_token: bool) -> bool {
         let (now, mut states) = (clock::instant(), self.state.subscribe());
-        let is_fetching = self.begin_fetch(|state| {
-            let quiet_until = &mut state.quiet_until[usize::from(is_for_old_token)];
-            let may = quiet_until.is_none_or(|until| until <= now);
-            if may {
-                *quiet_until = Some(now + QUIET);
-            }
-            may
-        });
+        let is_fetching = self.begin_fetch(|state| state.pauses.admit(is_for_old_token, now));
         let ended = async {
             let state = states.wait_for(|state| !state.is_fetching).await;
             state.is_ok_and(|state| state.problem.is_none())
@@ -342,7 +358,8 @@ impl Provider {
                 None => QUIET.min(Duration::from_secs(1 << state.failures.min(5))),
             };
             let now = clock::instant();
-            (state.due, state.quiet_until) = (Some(now + pause), [Some(now + QUIET); 2]);
+            state.due = Some(now + pause);
+            (state.pauses.any, state.pauses.recent) = (Some(now + QUIET), Some(now + QUIET));
             (state.is_fetching, state.problem) = (false, Some(problem));
             state.failures = state.failures.saturating_add(1);
         });
@@ -448,4 +465,35 @@ fn max_age(reply: &Response<Bytes>) -> Option<Duration> {
                 .ok()
                 .map(Duration::from_secs),
         })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const OLD: bool = true;
+    const RECENT: bool = false;
+
+    /// The seconds at which these tokens cause a fetch.
+    fn fetches(tokens: &[(u64, bool)]) -> Vec<u64> {
+        let (mut pauses, start) = (FetchPauses::default(), clock::instant());
+        let admitted = tokens
+            .iter()
+            .filter(|(at, is_old)| pauses.admit(*is_old, start + Duration::from_secs(*at)));
+        admitted.map(|(at, _)| *at).collect()
+    }
+
+    #[test]
+    fn after_a_recent_token_no_token_causes_a_fetch_until_the_pause_is_over() {
+        let tokens = [(0, RECENT), (1, RECENT), (20, OLD), (30, OLD)];
+        assert_eq!(fetches(&tokens), [0, 30]);
+    }
+
+    #[test]
+    fn after_an_old_token_one_recent_token_causes_a_fetch_without_prolonging_the_pause() {
+        for last in [OLD, RECENT] {
+            let tokens = [(0, OLD), (1, OLD), (20, RECENT), (21, RECENT), (30, last)];
+            assert_eq!(fetches(&tokens), [0, 20, 30]);
+        }
+    }
 }
