@@ -136,6 +136,26 @@ fn a_withdrawn_key_that_comes_back_is_fetched_as_soon_as_the_pause_is_over() {
 }
 
 #[test]
+fn a_bad_signature_leaves_a_fetch_to_the_next_key_and_its_failure_prolongs_no_pause() {
+    let _simulation = Simulation::start();
+    let server = upstream();
+    let issuer = Issuer::start();
+    let gate = start(&config(&server, &issuer.auth(), &staff("open")));
+    let status =
+        |key: &Key| echo(&gate, &key.sign(&Value::Null, &issuer.claims(&json!({})))).status;
+    assert_eq!(status(&Key::new("ES256", "k1")), 401);
+
+    let next = Key::new("ES256", "k2");
+    pause(Duration::from_secs(20));
+    issuer.change(|state| state.fault = Fault::HtmlKeys);
+    assert_eq!((status(&next), issuer.asked("/keys")), (503, 3));
+
+    pause(Duration::from_secs(12));
+    issuer.change(|state| (state.fault, state.keys) = (Fault::None, vec![next.jwk()]));
+    assert_eq!(status(&next), 200);
+}
+
+#[test]
 fn a_new_key_under_the_old_id_causes_one_fetch() {
     let (server, issuer) = (upstream(), Issuer::start());
     let gate = start(&config(&server, &issuer.auth(), &staff("open")));

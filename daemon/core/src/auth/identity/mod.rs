@@ -12,6 +12,7 @@ mod introspect;
 mod keys;
 mod lend;
 mod page;
+mod pauses;
 mod people;
 mod provider;
 mod resource;

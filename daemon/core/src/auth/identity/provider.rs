@@ -3,6 +3,7 @@
 use super::{
     TokenError,
     keys::{KEYS_MAX, KeySet, Signature},
+    pauses::{FetchPauses, QUIET},
     stored::Stored,
 };
 use crate::{
@@ -33,8 +34,6 @@ const LOG: &str = "daemon::identity::provider";
 
 /// How long a request waits for a fetch.
 const FETCH_WAIT: Duration = Duration::from_secs(2);
-/// After a fetch that failed or that a token asked for, no token can ask for another for this long.
-const QUIET: Duration = Duration::from_secs(30);
 /// How far a new token's `iat` may lie in the past. Microsoft Entra ID dates tokens back by five
 /// minutes.
 const BACKDATING_MS: u64 = 300_000 + LEEWAY_MS;
@@ -51,31 +50,6 @@ struct Published {
     keys: KeySet,
     /// Milliseconds since 1970; `None`: the keys are those of a file.
     fetched_ms: Option<u64>,
-}
-
-/// Limits how often tokens cause a fetch. Old tokens are those of a withdrawn key, or from before the last fetch.
-#[derive(Default)]
-struct FetchPauses {
-    /// Until then, only a recent token can cause a fetch, so that old ones do not hold up the next key.
-    any: Option<Instant>,
-    /// The end of the pause after the last fetch for a recent token.
-    recent: Option<Instant>,
-}
-
-impl FetchPauses {
-    /// Returns whether a token may cause a fetch now, and if so begins the pause.
-    fn admit(&mut self, is_old: bool, now: Instant) -> bool {
-        let is_over = |pause: Option<Instant>| pause.is_none_or(|until| until <= now);
-        if is_over(self.any) {
-            self.any = Some(now + QUIET);
-        } else if is_old || !is_over(self.recent) {
-            return false;
-        }
-        if !is_old {
-            self.recent = Some(now + QUIET);
-        }
-        true
-    }
 }
 
 #[derive(Default)]
@@ -161,9 +135,10 @@ impl Provider {
         };
         let (mut signature, mut is_current) = (check(), self.has_file());
         if !is_current && !matches!(signature, Signature::Good(_)) {
-            // An issuer may bring a key back, so old tokens cause fetches too.
+            // An issuer may bring a key back or reuse its id, so every such token can cause a fetch.
             let is_old = self.was_withdrawn(jwt) || self.predates_keys(jwt);
-            is_current = self.fetch_now(is_old).await;
+            let names_new_key = !is_old && matches!(signature, Signature::UnknownKey);
+            is_current = self.fetch_now(names_new_key).await;
             if is_current {
                 signature = check();
             }
@@ -218,7 +193,7 @@ impl Provider {
 
     pub(super) async fn metadata(self: &Arc<Self>) -> Result<Arc<Metadata>, String> {
         if self.published().is_none() {
-            self.fetch_now(false).await;
+            self.fetch_now(true).await;
         }
         let metadata = self.published().map(|published| published.metadata.clone());
         metadata.ok_or_else(|| self.why_not_fetched())
@@ -283,9 +258,9 @@ impl Provider {
     }
 
     /// Joins the fetch that runs, or begins one unless it is too soon. Returns whether one succeeded in time.
-    async fn fetch_now(self: &Arc<Self>, is_for_old_token: bool) -> bool {
+    async fn fetch_now(self: &Arc<Self>, is_for_new_key: bool) -> bool {
         let (now, mut states) = (clock::instant(), self.state.subscribe());
-        let is_fetching = self.begin_fetch(|state| state.pauses.admit(is_for_old_token, now));
+        let is_fetching = self.begin_fetch(|state| state.pauses.admit(is_for_new_key, now));
         let ended = async {
             let state = states.wait_for(|state| !state.is_fetching).await;
             state.is_ok_and(|state| state.problem.is_none())
@@ -359,7 +334,7 @@ impl Provider {
             };
             let now = clock::instant();
             state.due = Some(now + pause);
-            (state.pauses.any, state.pauses.recent) = (Some(now + QUIET), Some(now + QUIET));
+            state.pauses.begin_all(now);
             (state.is_fetching, state.problem) = (false, Some(problem));
             state.failures = state.failures.saturating_add(1);
         });
@@ -465,35 +440,4 @@ fn max_age(reply: &Response<Bytes>) -> Option<Duration> {
                 .ok()
                 .map(Duration::from_secs),
         })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    const OLD: bool = true;
-    const RECENT: bool = false;
-
-    /// The seconds at which these tokens cause a fetch.
-    fn fetches(tokens: &[(u64, bool)]) -> Vec<u64> {
-        let (mut pauses, start) = (FetchPauses::default(), clock::instant());
-        let admitted = tokens
-            .iter()
-            .filter(|(at, is_old)| pauses.admit(*is_old, start + Duration::from_secs(*at)));
-        admitted.map(|(at, _)| *at).collect()
-    }
-
-    #[test]
-    fn after_a_recent_token_no_token_causes_a_fetch_until_the_pause_is_over() {
-        let tokens = [(0, RECENT), (1, RECENT), (20, OLD), (30, OLD)];
-        assert_eq!(fetches(&tokens), [0, 30]);
-    }
-
-    #[test]
-    fn after_an_old_token_one_recent_token_causes_a_fetch_without_prolonging_the_pause() {
-        for last in [OLD, RECENT] {
-            let tokens = [(0, OLD), (1, OLD), (20, RECENT), (21, RECENT), (30, last)];
-            assert_eq!(fetches(&tokens), [0, 20, 30]);
-        }
-    }
 }
