@@ -136,23 +136,67 @@ fn a_withdrawn_key_that_comes_back_is_fetched_as_soon_as_the_pause_is_over() {
 }
 
 #[test]
-fn a_bad_signature_leaves_a_fetch_to_the_next_key_and_its_failure_prolongs_no_pause() {
+fn a_bad_signature_holds_up_no_key_even_if_its_fetch_fails() {
+    for fault in [Fault::None, Fault::HtmlKeys] {
+        let _simulation = Simulation::start();
+        let server = upstream();
+        let issuer = Issuer::start();
+        let gate = start(&config(&server, &issuer.auth(), &staff("open")));
+        issuer.change(|state| state.fault = fault);
+        let forged = Key::new("ES256", "k1").sign(&Value::Null, &issuer.claims(&json!({})));
+        assert_eq!(
+            (echo(&gate, &forged).status, issuer.asked("/keys")),
+            (401, 2)
+        );
+
+        let next = Key::new("ES256", "k2");
+        issuer.change(|state| (state.fault, state.keys) = (Fault::None, vec![next.jwk()]));
+        let old = next.sign(
+            &Value::Null,
+            &issuer.claims(&json!({ "iat": now_s() - 600 })),
+        );
+        assert_eq!(echo(&gate, &old).status, 200, "{fault:?}");
+    }
+}
+
+#[test]
+fn a_new_key_whose_extra_fetch_fails_is_fetched_when_the_first_pause_ends() {
     let _simulation = Simulation::start();
     let server = upstream();
     let issuer = Issuer::start();
     let gate = start(&config(&server, &issuer.auth(), &staff("open")));
-    let status =
-        |key: &Key| echo(&gate, &key.sign(&Value::Null, &issuer.claims(&json!({})))).status;
-    assert_eq!(status(&Key::new("ES256", "k1")), 401);
+    let claims = issuer.claims(&json!({ "iat": now_s() - 600 }));
+    let old = Key::new("ES256", "k0").sign(&Value::Null, &claims);
+    assert_eq!(echo(&gate, &old).status, 401);
 
     let next = Key::new("ES256", "k2");
+    let token = next.sign(&Value::Null, &issuer.claims(&json!({})));
     pause(Duration::from_secs(20));
     issuer.change(|state| state.fault = Fault::HtmlKeys);
-    assert_eq!((status(&next), issuer.asked("/keys")), (503, 3));
+    assert_eq!(
+        (echo(&gate, &token).status, issuer.asked("/keys")),
+        (503, 3)
+    );
 
     pause(Duration::from_secs(12));
     issuer.change(|state| (state.fault, state.keys) = (Fault::None, vec![next.jwk()]));
-    assert_eq!(status(&next), 200);
+    assert_eq!(echo(&gate, &token).status, 200);
+}
+
+#[test]
+fn a_failed_renewal_begins_the_pause_again() {
+    let _simulation = Simulation::start();
+    let server = upstream();
+    let issuer = Issuer::start();
+    issuer.change(|state| state.fault = Fault::HtmlKeys);
+    let gate = Gate::start(&config(&server, &issuer.auth(), &staff("open")));
+    // The fifth and the sixth attempt are 16 s apart, and the first pause ends between them.
+    within(Duration::from_secs(60), "the fifth attempt", || {
+        issuer.asked("/keys") == 5
+    });
+    pause(Duration::from_secs(15));
+    let status = echo(&gate, &issuer.token(json!({}))).status;
+    assert_eq!((status, issuer.asked("/keys")), (503, 5));
 }
 
 #[test]

@@ -1,71 +1,104 @@
 //! Limits how often tokens cause a fetch of an issuer's keys.
+//!
+//! A token with an unknown key causes a regular fetch, after which there is a pause. Extra fetches
+//! have a pause of their own and leave the regular ones alone, so they can only bring keys sooner.
 
 use std::time::{Duration, Instant};
 
 /// The length of a pause.
 pub(super) const QUIET: Duration = Duration::from_secs(30);
 
-/// When the pauses end. A pause that is running is never prolonged.
+/// Why a token could not be verified.
+#[derive(Clone, Copy)]
+pub(super) enum Cause {
+    /// Its key is unknown, and may have been published since the last fetch.
+    NewKey,
+    /// Its key was withdrawn, or the token is older than the last fetch.
+    OldKey,
+    BadSignature,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Fetch {
+    Regular,
+    /// Its failure must put off neither the next renewal nor a token's regular fetch.
+    Extra,
+}
+
+/// When the pauses end.
 #[derive(Default)]
 pub(super) struct FetchPauses {
-    /// Until then, only a token of a new key can cause a fetch, so that others do not hold it up.
-    any: Option<Instant>,
-    /// The pause after a fetch for a new key.
-    new_key: Option<Instant>,
+    regular: Option<Instant>,
+    extra: Option<Instant>,
 }
 
 impl FetchPauses {
-    /// Returns whether a token may cause a fetch now, and if so begins a pause.
-    pub(super) fn admit(&mut self, is_for_new_key: bool, now: Instant) -> bool {
-        let is_any_over = begin(&mut self.any, now);
-        let is_own_over = is_for_new_key && begin(&mut self.new_key, now);
-        is_any_over || is_own_over
+    /// Returns the fetch that a token may cause now, and begins the pause after it.
+    pub(super) fn admit(&mut self, cause: Cause, now: Instant) -> Option<Fetch> {
+        let begin = |pause: &mut Option<Instant>, fetch| {
+            let is_over = pause.is_none_or(|until| until <= now);
+            if is_over {
+                *pause = Some(now + QUIET);
+            }
+            is_over.then_some(fetch)
+        };
+        match cause {
+            Cause::OldKey => begin(&mut self.regular, Fetch::Regular),
+            Cause::BadSignature => begin(&mut self.extra, Fetch::Extra),
+            // Both pauses begin, since a second fetch for new keys would only repeat this one.
+            Cause::NewKey => {
+                let extra = begin(&mut self.extra, Fetch::Extra);
+                begin(&mut self.regular, Fetch::Regular).or(extra)
+            }
+        }
     }
 
-    /// Spares an issuer whose keys could not be fetched.
-    pub(super) fn begin_all(&mut self, now: Instant) {
-        begin(&mut self.any, now);
-        begin(&mut self.new_key, now);
+    /// Spares an issuer after a regular fetch has failed.
+    pub(super) fn restart(&mut self, now: Instant) {
+        (self.regular, self.extra) = (Some(now + QUIET), Some(now + QUIET));
     }
-}
-
-/// Begins a pause unless it is running. Returns whether it did.
-fn begin(pause: &mut Option<Instant>, now: Instant) -> bool {
-    let is_over = pause.is_none_or(|until| until <= now);
-    if is_over {
-        *pause = Some(now + QUIET);
-    }
-    is_over
 }
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use super::{Cause::*, Fetch::*, *};
     use crate::base::clock;
 
-    const NEW: bool = true;
-    const OTHER: bool = false;
-
-    /// The seconds at which these tokens cause a fetch.
-    fn fetches(tokens: &[(u64, bool)]) -> Vec<u64> {
+    /// The fetches that these tokens cause, each with its second.
+    fn fetches(tokens: &[(u64, Cause)]) -> Vec<(u64, Fetch)> {
         let (mut pauses, start) = (FetchPauses::default(), clock::instant());
-        let admitted = tokens
-            .iter()
-            .filter(|(at, is_new)| pauses.admit(*is_new, start + Duration::from_secs(*at)));
-        admitted.map(|(at, _)| *at).collect()
+        let admitted = tokens.iter().filter_map(|&(at, cause)| {
+            let fetch = pauses.admit(cause, start + Duration::from_secs(at))?;
+            Some((at, fetch))
+        });
+        admitted.collect()
     }
 
     #[test]
     fn after_a_new_key_no_token_causes_a_fetch_until_the_pause_is_over() {
-        let tokens = [(0, NEW), (1, NEW), (20, OTHER), (30, OTHER)];
-        assert_eq!(fetches(&tokens), [0, 30]);
+        let tokens = [
+            (0, NewKey),
+            (1, NewKey),
+            (2, BadSignature),
+            (20, OldKey),
+            (30, OldKey),
+        ];
+        assert_eq!(fetches(&tokens), [(0, Regular), (30, Regular)]);
     }
 
     #[test]
-    fn after_another_token_one_new_key_causes_a_fetch_without_prolonging_the_pause() {
-        for last in [OTHER, NEW] {
-            let tokens = [(0, OTHER), (1, OTHER), (20, NEW), (21, NEW), (30, last)];
-            assert_eq!(fetches(&tokens), [0, 20, 30]);
+    fn an_extra_fetch_has_its_own_pause_and_puts_off_no_regular_one() {
+        for cause in [NewKey, BadSignature] {
+            let tokens = [
+                (0, OldKey),
+                (1, OldKey),
+                (20, cause),
+                (21, cause),
+                (30, OldKey),
+            ];
+            assert_eq!(fetches(&tokens), [(0, Regular), (20, Extra), (30, Regular)]);
         }
+        let tokens = [(0, BadSignature), (1, NewKey)];
+        assert_eq!(fetches(&tokens), [(0, Extra), (1, Regular)]);
     }
 }

@@ -3,7 +3,7 @@
 use super::{
     TokenError,
     keys::{KEYS_MAX, KeySet, Signature},
-    pauses::{FetchPauses, QUIET},
+    pauses::{Cause, Fetch, FetchPauses, QUIET},
     stored::Stored,
 };
 use crate::{
@@ -59,8 +59,9 @@ struct State {
     /// `None`: at once.
     due: Option<Instant>,
     pauses: FetchPauses,
-    /// Why the last fetch failed.
+    /// Why the last regular fetch failed, unless a fetch has succeeded since.
     problem: Option<String>,
+    /// Fetches that have failed in a row.
     failures: u32,
     /// The ids of the keys that the issuer has published and no longer does, the latest first.
     withdrawn: Vec<String>,
@@ -137,8 +138,12 @@ impl Provider {
         if !is_current && !matches!(signature, Signature::Good(_)) {
             // An issuer may bring a key back or reuse its id, so every such token can cause a fetch.
             let is_old = self.was_withdrawn(jwt) || self.predates_keys(jwt);
-            let names_new_key = !is_old && matches!(signature, Signature::UnknownKey);
-            is_current = self.fetch_now(names_new_key).await;
+            let cause = match signature {
+                Signature::UnknownKey if is_old => Cause::OldKey,
+                Signature::UnknownKey => Cause::NewKey,
+                _ => Cause::BadSignature,
+            };
+            is_current = self.fetch_now(cause).await;
             if is_current {
                 signature = check();
             }
@@ -193,7 +198,7 @@ impl Provider {
 
     pub(super) async fn metadata(self: &Arc<Self>) -> Result<Arc<Metadata>, String> {
         if self.published().is_none() {
-            self.fetch_now(true).await;
+            self.fetch_now(Cause::NewKey).await;
         }
         let metadata = self.published().map(|published| published.metadata.clone());
         metadata.ok_or_else(|| self.why_not_fetched())
@@ -230,7 +235,7 @@ impl Provider {
             Some(problem) => format!("the keys of {issuer} cannot be fetched: {problem}"),
             None if state.is_fetching => format!("{issuer} has not answered yet"),
             None => format!(
-                "the keys of {issuer} are fetched at most once in {} s",
+                "the keys of {issuer} are fetched at most once in {} s for a token like this",
                 QUIET.as_secs()
             ),
         }
@@ -254,40 +259,47 @@ impl Provider {
 
     pub(super) fn renew_if_due(self: &Arc<Self>) {
         let now = clock::instant();
-        self.begin_fetch(|state| state.due.is_none_or(|due| due <= now));
+        self.begin_fetch(|state| {
+            state
+                .due
+                .is_none_or(|due| due <= now)
+                .then_some(Fetch::Regular)
+        });
     }
 
     /// Joins the fetch that runs, or begins one unless it is too soon. Returns whether one succeeded in time.
-    async fn fetch_now(self: &Arc<Self>, is_for_new_key: bool) -> bool {
+    async fn fetch_now(self: &Arc<Self>, cause: Cause) -> bool {
         let (now, mut states) = (clock::instant(), self.state.subscribe());
-        let is_fetching = self.begin_fetch(|state| state.pauses.admit(is_for_new_key, now));
+        let is_fetching = self.begin_fetch(|state| state.pauses.admit(cause, now));
         let ended = async {
             let state = states.wait_for(|state| !state.is_fetching).await;
-            state.is_ok_and(|state| state.problem.is_none())
+            state.is_ok_and(|state| state.failures == 0)
         };
         is_fetching && timeout(FETCH_WAIT, ended).await.unwrap_or(false)
     }
 
     /// Returns whether a fetch runs now. It is a task of its own, which goes on if those who wait for it leave.
-    fn begin_fetch(self: &Arc<Self>, may: impl FnOnce(&mut State) -> bool) -> bool {
-        let mut was_fetching = false;
-        let begins = self.state.send_if_modified(|state| {
+    fn begin_fetch(self: &Arc<Self>, may: impl FnOnce(&mut State) -> Option<Fetch>) -> bool {
+        let (mut was_fetching, mut begun) = (false, None);
+        self.state.send_if_modified(|state| {
             was_fetching = state.is_fetching;
-            let begins = !was_fetching && !self.has_file() && may(state);
-            state.is_fetching |= begins;
-            begins
+            if !was_fetching && !self.has_file() {
+                begun = may(state);
+            }
+            state.is_fetching |= begun.is_some();
+            begun.is_some()
         });
-        if begins {
-            spawn(self.clone().renew());
+        if let Some(fetch) = begun {
+            spawn(self.clone().renew(fetch));
         }
-        begins || was_fetching
+        begun.is_some() || was_fetching
     }
 
-    async fn renew(self: Arc<Self>) {
+    async fn renew(self: Arc<Self>, fetch: Fetch) {
         let (before, issuer) = (self.published(), &self.issuer.name);
         let (published, lasts) = match self.fetch(before.as_deref()).await {
             Ok(fetched) => fetched,
-            Err(problem) => return self.failed(problem),
+            Err(problem) => return self.failed(fetch, problem),
         };
         if let Some(before) = &before {
             before.keys.withdraw_for(Some(&published.keys));
@@ -321,21 +333,23 @@ impl Provider {
         }
     }
 
-    fn failed(&self, problem: String) {
+    fn failed(&self, fetch: Fetch, problem: String) {
         self.state.send_modify(|state| {
             if state.problem.as_ref() != Some(&problem) {
                 let issuer = &self.issuer.name;
                 tracing::warn!(target: LOG, %issuer, "the issuer's keys cannot be fetched, and those that are known stay: {problem}");
             }
-            // Without any key nobody can call, so the first attempts follow each other sooner.
-            let pause = match state.published {
-                Some(_) => QUIET,
-                None => QUIET.min(Duration::from_secs(1 << state.failures.min(5))),
-            };
-            let now = clock::instant();
-            state.due = Some(now + pause);
-            state.pauses.begin_all(now);
-            (state.is_fetching, state.problem) = (false, Some(problem));
+            if fetch == Fetch::Regular {
+                // Without any key nobody can call, so the first attempts follow each other sooner.
+                let pause = match state.published {
+                    Some(_) => QUIET,
+                    None => QUIET.min(Duration::from_secs(1 << state.failures.min(5))),
+                };
+                let now = clock::instant();
+                (state.due, state.problem) = (Some(now + pause), Some(problem));
+                state.pauses.restart(now);
+            }
+            state.is_fetching = false;
             state.failures = state.failures.saturating_add(1);
         });
     }
