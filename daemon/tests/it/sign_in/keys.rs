@@ -184,6 +184,22 @@ fn a_new_key_whose_extra_fetch_fails_is_fetched_when_the_first_pause_ends() {
 }
 
 #[test]
+fn an_extra_fetch_does_not_put_off_the_renewal() {
+    let _simulation = Simulation::start();
+    let server = upstream();
+    let issuer = Issuer::start();
+    let gate = start(&config(&server, &issuer.auth(), &staff("open")));
+    pause(Duration::from_secs(600));
+    let forged = Key::new("ES256", "k1").sign(&Value::Null, &issuer.claims(&json!({})));
+    assert_eq!(
+        (echo(&gate, &forged).status, issuer.asked("/keys")),
+        (401, 2)
+    );
+    pause(Duration::from_secs(3_100));
+    assert_eq!(issuer.asked("/keys"), 3);
+}
+
+#[test]
 fn a_failed_renewal_begins_the_pause_again() {
     let _simulation = Simulation::start();
     let server = upstream();

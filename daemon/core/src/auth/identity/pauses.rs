@@ -1,7 +1,7 @@
 //! Limits how often tokens cause a fetch of an issuer's keys.
 //!
 //! A token with an unknown key causes a regular fetch, after which there is a pause. Extra fetches
-//! have a pause of their own and leave the regular ones alone, so they can only bring keys sooner.
+//! have a pause of their own. Only one fetch runs at a time, whatever its kind.
 
 use std::time::{Duration, Instant};
 
@@ -21,7 +21,7 @@ pub(super) enum Cause {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Fetch {
     Regular,
-    /// Its failure must put off neither the next renewal nor a token's regular fetch.
+    /// It puts off neither the next renewal nor a token's regular fetch.
     Extra,
 }
 

@@ -321,7 +321,9 @@ impl Provider {
             state.withdrawn = gone.take(KEYS_MAX).cloned().collect();
             state.published = Some(Arc::new(published));
             (state.is_fetching, state.failures) = (false, 0);
-            state.due = Some(clock::instant() + lasts);
+            let due = clock::instant() + lasts;
+            let kept = state.due.filter(|_| fetch == Fetch::Extra);
+            state.due = Some(kept.map_or(due, |kept| kept.min(due)));
         });
         if let Some(path) = self.file.clone() {
             tokio::task::spawn_blocking(move || {
