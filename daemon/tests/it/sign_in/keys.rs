@@ -188,14 +188,15 @@ fn an_extra_fetch_does_not_put_off_the_renewal() {
     let _simulation = Simulation::start();
     let server = upstream();
     let issuer = Issuer::start();
+    issuer.change(|state| state.is_short_lived = true);
     let gate = start(&config(&server, &issuer.auth(), &staff("open")));
-    pause(Duration::from_secs(600));
+    pause(Duration::from_secs(60));
     let forged = Key::new("ES256", "k1").sign(&Value::Null, &issuer.claims(&json!({})));
     assert_eq!(
         (echo(&gate, &forged).status, issuer.asked("/keys")),
         (401, 2)
     );
-    pause(Duration::from_secs(3_100));
+    pause(Duration::from_secs(270));
     assert_eq!(issuer.asked("/keys"), 3);
 }
 

@@ -148,6 +148,8 @@ pub enum Fault {
 pub struct State {
     pub keys: Vec<Value>,
     pub fault: Fault,
+    /// Whether its replies may be cached for five minutes only.
+    pub is_short_lived: bool,
     /// Changes its metadata.
     pub metadata: Value,
     /// What its token and introspection endpoints answer.
@@ -184,6 +186,11 @@ impl Issuer {
                 "{}/.well-known/openid-configuration",
                 path.trim_end_matches('/')
             );
+            let cache_control = if state.is_short_lived {
+                "\r\nCache-Control: max-age=300"
+            } else {
+                ""
+            };
             let document = match asked {
                 "/keys" => Some(json!({ "keys": state.keys })),
                 "/token" | "/introspect" => Some(state.answer.clone()),
@@ -215,7 +222,8 @@ impl Issuer {
                     let _ = (0..4_096).try_for_each(|_| stream.write_all(&[b' '; 4_096]));
                 }
                 (_, _, Some(document)) => {
-                    reply(stream, "200 OK", "application/json", document.to_string())
+                    let kind = format!("application/json{cache_control}");
+                    reply(stream, "200 OK", &kind, document.to_string())
                 }
                 (_, _, None) => reply(stream, "404 Not Found", "text/plain", ""),
             }
