@@ -49,6 +49,8 @@ struct Line {
     is_implied: bool,
     /// The ledger has confirmed a message about the line, so it must know the counter.
     is_confirmed: bool,
+    /// The session had ended when an operator opened the window, which then starts at zero.
+    precedes_opening: bool,
 }
 
 impl Line {
@@ -356,6 +358,9 @@ impl QuotaAccounts {
         for at in used_up {
             if let Some(book) = self.accounts.get_mut(&at) {
                 book.reset();
+                for (session, line) in &mut book.lines {
+                    line.precedes_opening = !self.live.contains(session);
+                }
                 self.scenes.note(Scene::Opened);
             }
         }

@@ -374,6 +374,10 @@ impl World {
             (Operate::Control(_) | Operate::ControlAll(_), Some(Response::Version(version))) => {
                 self.check.acknowledged(version, true_ns);
             }
+            // A clock that was set back leaves windows used up, and some operators open them at once.
+            (Operate::AcceptClock, Some(Response::Done { .. })) if self.rng.below(3) == 0 => {
+                self.operate(Operate::OpenWindows { limits: None });
+            }
             (Operate::Token { hash, role, .. }, Some(Response::Done { .. })) => {
                 if let Some(new) = self.hosts.iter().find(|h| token(h.id) == *hash) {
                     let node = new.id;

@@ -59,8 +59,8 @@ impl QuotaAccounts {
             .iter()
             .filter_map(|key| self.accounts.get(&(*key, window.window)));
         let mut lines = books.flat_map(|book| book.lines.values());
-        let is_untouched =
-            self.rules >= ROLLING_RULES && lines.all(|line| line.is_implied || line.granted == 0);
+        let is_untouched = self.rules >= ROLLING_RULES
+            && lines.all(|line| line.is_implied || line.precedes_opening || line.granted == 0);
         if present > Some(window.window) || present == Some(window.window) && !is_untouched {
             return Err((BEFORE_ITS_WINDOW, how()));
         }
