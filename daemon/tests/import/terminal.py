@@ -1,6 +1,7 @@
 """A program in a terminal of 80 columns, which a tmux server of its own provides."""
 
 import time
+import uuid
 from collections.abc import Callable
 
 from harness import Failed, happens
@@ -11,7 +12,9 @@ from user import User
 class Terminal:
     def __init__(self, user: User, *command: str) -> None:
         self.user = user
-        self.command = ["tmux", "-u", "-f", "/dev/null", "-S", str(user.stage.folder / "tmux")]
+        # `kill-server` returns before the server has ended, so an earlier terminal may still hold its socket.
+        socket = user.stage.folder / f"tmux-{uuid.uuid4().hex[:8]}"
+        self.command = ["tmux", "-u", "-f", "/dev/null", "-S", str(socket)]
         # The shell of the user nobody runs nothing.
         user.stage.variables |= {"SHELL": "/bin/sh", "LANG": "C.UTF-8"}
         self.tmux("new-session", "-d", "-x", "80", "-y", "40", *command)
