@@ -60,7 +60,9 @@ def packages(trial):
     run("tar", "-xzf", one(files, "*.debug.tar.gz"), "--strip-components=1", "-C", prefix)
     symbols = (line.split() for line in run("nm", prefix / "bin/tollgate.debug").splitlines())
     address = next(symbol[0] for symbol in symbols if "6daemon3cli6run_as" in symbol[-1])
-    found = run("addr2line", "--functions", "--inlines", "--exe", prefix / "bin/tollgate", address)
+    # addr2line follows a program's link only to a file with line numbers. The release build's has symbols alone.
+    file = "tollgate" if trial.has_shipped_build else "tollgate.debug"
+    found = run("addr2line", "--functions", "--inlines", "--exe", prefix / "bin" / file, address)
     assert ("daemon/src/cli/mod.rs" if trial.has_shipped_build else "run_as") in found, found
     listed = {component["name"] for component in json.loads(one(files, "*.cdx.json").read_text())["components"]}
     assert {"rustls", "raft", "hdrhistogram"} <= listed and not {"proptest", "criterion"} & listed, listed
