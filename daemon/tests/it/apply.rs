@@ -327,6 +327,11 @@ fn every_change_of_a_large_folder_is_recorded_although_the_command_leaves() {
         .stdout(Stdio::null())
         .spawn()
         .unwrap();
+    // Reading and checking so many grants is bound by the processor.
+    within(REAL_PATIENCE, "the folder is applied", || {
+        let lines = world.gate.audit(0, |line| line["action"] == "apply");
+        !lines.is_empty()
+    });
     let step = &world.gate.audit(1, |line| line["action"] == "apply")[0];
     command.kill().unwrap();
     command.wait().unwrap();
