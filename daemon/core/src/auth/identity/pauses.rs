@@ -66,7 +66,8 @@ mod tests {
 
     /// The fetches that these tokens cause, each with its second.
     fn fetches(tokens: &[(u64, Cause)]) -> Vec<(u64, Fetch)> {
-        let (mut pauses, start) = (FetchPauses::default(), clock::instant());
+        let mut pauses = FetchPauses::default();
+        let start = clock::instant();
         let admitted = tokens.iter().filter_map(|&(at, cause)| {
             let fetch = pauses.admit(cause, start + Duration::from_secs(at))?;
             Some((at, fetch))

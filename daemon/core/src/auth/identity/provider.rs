@@ -280,7 +280,8 @@ impl Provider {
 
     /// Returns whether a fetch runs now. It is a task of its own, which goes on if those who wait for it leave.
     fn begin_fetch(self: &Arc<Self>, may: impl FnOnce(&mut State) -> Option<Fetch>) -> bool {
-        let (mut was_fetching, mut begun) = (false, None);
+        let mut was_fetching = false;
+        let mut begun = None;
         self.state.send_if_modified(|state| {
             was_fetching = state.is_fetching;
             if !was_fetching && !self.has_file() {
