@@ -427,6 +427,8 @@ fn a_policy_of_a_file_and_a_viewer_get_the_changed_text_to_copy() {
 
 #[test]
 fn thousands_of_tools_are_paged_and_their_words_stay_text() {
+    // On a busy machine, assessing so many tools takes more real time than the page waits for them.
+    let _simulation = Simulation::start();
     let odd = "<img src=x onerror=alert(1)>";
     let server = played(true, move |asked| {
         let mut list = tools((0..3_000).map(|n| format!("get_{n}")));
