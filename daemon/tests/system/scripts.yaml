@@ -32,8 +32,6 @@
     tollgate protect .mcp.json --yes >/dev/null
     up; down
     for command in 'server list' 'policy list' 'status --wrap'; do tollgate $command >/dev/null; echo $?; done
-  corrects:
-    e75d3df: It had no `status --wrap`, and the two lists failed without a gateway.
 - name: a rejected reload fails the command and the status, and calls go on
   run: |
     up; echo 'tols: {}' >>gate/tollgate.yaml
@@ -79,11 +77,9 @@
     tollgate apply folder --prune $C >/dev/null; echo $?
     call echo
   corrects:
-    e75d3df: It refused the whole folder for a grant that was never in it.
     3dc3db6: It deleted the grant.
 - name: an emptied configuration is reloaded
   run: |
     up; : >gate/tollgate.yaml; tollgate reload $C >/dev/null; call echo
   corrects:
-    e75d3df: It dropped all grants and the baseline.
     3dc3db6: It dropped all grants and the baseline.

@@ -276,6 +276,11 @@ fn the_results_of_later_releases_are_reported_with_their_figures() {
             "| ok | 20 | 100 % | 804 µs | 1.11 ms | 48.2 ms |",
             "Requests a second: 276",
         ),
+        (
+            include_str!("../data/result-aa4567e.json"),
+            "| ok | 20 | 100 % | 447 µs | 470 µs | 33.2 ms |",
+            "Requests a second: 438",
+        ),
     ] {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("a.json");

@@ -1,13 +1,13 @@
 //! The state in each fixture, read by a node whose clock the test sets.
 
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
-use cluster::{codec, handle::Settings, identity, node, snapshot_file, wire::Counters};
+use cluster::{codec, handle::Settings, identity, log::Log, node, snapshot_file, wire::Counters};
 use daemon::{
     seal::Sealer,
     sessions::{Holder, Session},
 };
 use proto::{
-    command::RULES_VERSION,
+    command::{Command, RULES_VERSION},
     control::{Control, Kind},
     limit::{HashKey, ledger::Bounds},
     time::Now,
@@ -16,6 +16,7 @@ use serde_json::Value;
 use std::{fs, sync::Arc};
 use support::{
     PATIENCE,
+    setups::releases::AA4567E,
     setups::stored::{BUDGET, CALLS, FIXTURES, Fixture, OPENED_MS, WRITTEN_MS},
 };
 
@@ -122,6 +123,38 @@ fn every_data_directory_and_backup_has_its_documents_and_counters() {
             node.shutdown().await;
         });
     });
+}
+
+/// Each backup is the state that the release had computed at one index of its log.
+#[test]
+fn a_log_with_fixed_and_rolling_limits_replays_to_the_states_that_aa4567e_had() {
+    let home = AA4567E.home("limits");
+    let node = identity::peek(&home.path("data")).unwrap().unwrap();
+    let [log, snapshots] = ["data/log", "data/snapshots"].map(|name| home.path(name));
+    let mut log = Log::open(&log, &snapshots, node.cluster, node.node).unwrap();
+    let entries = log.recover(Bounds::default()).unwrap().entries;
+    let mut backups = (0..=7).map(|number| {
+        let file = home.path(&format!("backups/{number}.state"));
+        snapshot_file::load_any(&file, Bounds::default()).unwrap().0
+    });
+    let mut machine = backups.next().unwrap();
+    let mut has_allowances = false;
+    for backup in backups {
+        let indexes = machine.index() + 1..=backup.index();
+        for index in indexes {
+            let entry = entries.iter().find(|entry| entry.index == index).unwrap();
+            if entry.data.is_empty() {
+                machine.apply_empty(index);
+                continue;
+            }
+            let batch = codec::decode_batch(&entry.data).unwrap();
+            let mut commands = batch.commands.iter();
+            has_allowances |= commands.any(|command| matches!(command, Command::Allow { .. }));
+            machine.apply(index, &batch).unwrap();
+        }
+        assert_eq!(machine.hash(), backup.hash(), "at {}", backup.index());
+    }
+    assert!(has_allowances);
 }
 
 #[test]

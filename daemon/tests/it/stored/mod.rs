@@ -1,5 +1,6 @@
 //! What earlier versions stored opens whole. `daemon/tests/stored/README.md` describes the fixtures.
 
+mod aa4567e;
 mod e27973f;
 mod e75d3df;
 mod gateway;

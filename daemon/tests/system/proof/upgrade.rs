@@ -28,7 +28,7 @@ fn replace(fleet: &mut Fleet, node: usize, program: &str) {
 #[test]
 #[ignore = "run by .ci/long upgrade"]
 fn a_rolling_upgrade_admits_nothing_beyond_max_and_can_be_taken_back() {
-    upgrade_from("3dc3db6");
+    upgrade_from("aa4567e");
 }
 
 #[test]
@@ -37,6 +37,7 @@ fn a_rolling_upgrade_may_skip_releases() {
     upgrade_from("e27973f");
     upgrade_from("f283558");
     upgrade_from("e75d3df");
+    upgrade_from("3dc3db6");
 }
 
 #[test]
@@ -52,7 +53,7 @@ fn a_rolling_upgrade_under_a_paced_load_denies_no_call_within_its_limit() {
             .map(|(id, token)| (id.clone(), token.clone(), "p".into()))
             .collect(),
     };
-    let mut fleet = Fleet::form_with(binary_of("3dc3db6").as_ref(), &net, &told, 3, 1);
+    let mut fleet = Fleet::form_with(binary_of("aa4567e").as_ref(), &net, &told, 3, 1);
     let nodes = fleet.addresses();
     // A paced grant gets at most 24 calls in a window, and an eager one hundreds.
     let plans = [("paced", &paced), ("eager", &eager)].map(|(name, grants)| Plan {

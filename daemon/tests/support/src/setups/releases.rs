@@ -135,12 +135,41 @@ pub const RELEASE_3DC3DB6: Release = Release {
     },
 };
 
+pub const AA4567E: Release = Release {
+    commit: "aa4567e",
+    gateway: GatewayFixture {
+        log_bytes: 2_097_761,
+        has_sealed_url: true,
+        masked_email: "[masked email a041]",
+        used_approval: "apr_zj6h6j",
+        approved_call: "sent at 12:00:08",
+        open_approval: "apr_mwz2r3",
+        killed_call_time: "2025-03-03T12:00:12.978Z",
+    },
+    trail: TrailFixture {
+        deleted_until: "09:19:29.068Z",
+        rotated_file: "audit.jsonl.20250303T120204.904Z",
+        rotated_until: "09:20:32.074Z",
+    },
+    wrap: WrapFixture {
+        journal: "rules/journal-bdc3a4679d4854545ef5a939946394a0",
+        killed_call_time: "2025-03-03T12:00:01.349Z",
+        masked_email: "[masked email e33f]",
+        approved_call: "sent at 12:00:00",
+        open_approval_end: "2200-01-09T12:30:00",
+    },
+    import: ImportFixture {
+        masked_secret: "[masked secret 2b4d]",
+        backup: "home/tollgate/import/40428d04445e1dbd.da95742f0d4c2d9b6b4aa9fb2b125be0.640.backup-1",
+    },
+};
+
 impl Release {
     /// Runs a check on every release, side by side. A failure names the release as its thread.
     pub fn each(check: impl Fn(&Self) + Sync) {
         let check = &check;
         std::thread::scope(|scope| {
-            for release in [F283558, E75D3DF, RELEASE_3DC3DB6] {
+            for release in [F283558, E75D3DF, RELEASE_3DC3DB6, AA4567E] {
                 let name = format!("release {}", release.commit);
                 let thread = std::thread::Builder::new().name(name);
                 thread.spawn_scoped(scope, move || check(&release)).unwrap();

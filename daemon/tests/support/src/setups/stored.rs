@@ -52,6 +52,13 @@ impl Home {
         told(&self.command(line).output().unwrap())
     }
 
+    /// Points a configuration's server `s` to this URL, and its policy to the copy's file.
+    pub fn move_server(&self, config: &str, url: &str) {
+        let policy = self.path("policy.json").display().to_string();
+        let text = self.text(config).replace("http://127.0.0.1:17440/mcp", url);
+        fs::write(self.path(config), text.replace("policy.json", &policy)).unwrap();
+    }
+
     pub fn serve(&self, config: &str) -> Gate {
         let data_dir = format!("data_dir: {}/", self.0.path().display());
         let config = self.text(config).replace("data_dir: ", &data_dir);

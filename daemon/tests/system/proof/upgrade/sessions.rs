@@ -49,7 +49,7 @@ fn upgrade(node: &mut Node) {
 #[test]
 #[ignore = "run by .ci/long upgrade"]
 fn sessions_that_have_listed_called_or_listened_go_on_at_every_node() {
-    for release in ["e75d3df", "3dc3db6"] {
+    for release in ["3dc3db6", "aa4567e"] {
         take_sessions_through_an_upgrade_from(release);
     }
 }
