@@ -18,7 +18,7 @@ use crate::{
     rng::Rng,
     wire::{Operate, Push, Request, Response},
 };
-use pending::{PendingRequest, session_of};
+use pending::PendingRequest;
 #[cfg(feature = "faults")]
 use proto::faults::{Fault, Faults};
 use proto::{
@@ -238,7 +238,10 @@ impl Client {
     pub fn send_request(&mut self, request: Request, deadline_ns: u64, now: Now) -> u64 {
         self.tickets += 1;
         let ticket = self.tickets;
-        if session_of(&request).is_some_and(|session| self.session != Some(session)) {
+        if request
+            .session()
+            .is_some_and(|session| self.session != Some(session))
+        {
             self.finish(ticket, Some(Response::Refused(Refusal::UnknownSession)));
         } else if self.pending.len() >= self.settings.outstanding_max {
             self.finish(ticket, None);
@@ -523,7 +526,7 @@ impl Client {
             Response::Lease { verdict, .. } => verdict.err(),
             _ => None,
         };
-        let session = session_of(&pending.request);
+        let session = pending.request.session();
         if matches!(
             pending.request,
             Request::Return {
@@ -585,7 +588,7 @@ impl Client {
         let void: Vec<u64> = self
             .pending
             .iter()
-            .filter(|(_, p)| session_of(&p.request).is_some())
+            .filter(|(_, p)| p.request.session().is_some())
             .map(|(ticket, _)| *ticket)
             .collect();
         for ticket in void {

@@ -20,7 +20,7 @@ pub use crate::{
     transport::{RelayStream, Relayed},
 };
 pub use control::{ControlState, OutOfTouch};
-pub use leases::{lease_reply, lease_requests};
+pub use leases::{lease_reply, lease_requests, message_requests};
 pub use results::{ControlFreshness, Failure, KnownMember, LeaseReply, LocalStatus, OperateResult};
 pub(crate) use shared::{DriverRequest, NodeInfo, Shared};
 pub use time::LedgerClock;

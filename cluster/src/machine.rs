@@ -256,6 +256,7 @@ impl Machine {
                 (self.ledger.allow(*session, windows)).map_or_else(Reply::Refused, Reply::Allowed)
             }
             Command::Release { session, windows } => done(self.ledger.release(*session, windows)),
+            Command::Refund { session, refunds } => done(self.ledger.refund(*session, refunds)),
             Command::CloseSession { session } => {
                 let has_it = |node: &NodeId| self.ledger.session_of(*node) == Some(*session);
                 let node = self.members.iter().map(|(node, _)| node).find(has_it);

@@ -241,6 +241,14 @@ impl State {
             }
             Request::Allow { session, windows } => (self.ledger.allow(session, &windows))
                 .map_or_else(Response::Refused, |units| Response::Allowed { units, at }),
+            Request::Refund {
+                session,
+                refunds,
+                batch,
+            } => match self.ledger.refund(session, &refunds) {
+                Ok(()) => self.apply(Request::LeaseBatch { session, batch })?,
+                Err(refusal) => Response::Refused(refusal),
+            },
             Request::Release { session, windows } => done(self.ledger.release(session, &windows)),
             Request::Return {
                 session,

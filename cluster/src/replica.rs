@@ -262,7 +262,9 @@ impl Replica {
     /// Takes a request of an authenticated node. At most one response follows, with the same `id`.
     pub fn handle_request(&mut self, from: NodeId, id: u64, request: Request, now: Now) {
         let requester = Requester { node: from, id };
-        self.proposals.waiting += 1;
+        if !self.proposals.begin(requester, &request) {
+            return;
+        }
         match request {
             Request::Members => return self.respond(requester, self.members()),
             Request::FailingDisks => {
@@ -396,7 +398,7 @@ impl Replica {
     }
 
     fn respond(&mut self, requester: Requester, response: Response) {
-        self.proposals.waiting = self.proposals.waiting.saturating_sub(1);
+        self.proposals.end(requester);
         self.effects
             .responses
             .push((requester.node, requester.id, response));

@@ -5,8 +5,8 @@
 //! any order, matched by id. Pushes may be lost.
 
 pub use proto::limit::ledger::{
-    ALLOWANCE_RULES, ALLOWANCES_MAX, Conflict, Counters, Holding, Loss, REPORTS_MAX, ROLLING_RULES,
-    ROWS_MAX, Row, UsedUp,
+    ALLOWANCE_RULES, ALLOWANCES_MAX, Conflict, Counters, FLEET_RULES, Holding, Loss, REPORTS_MAX,
+    ROLLING_RULES, ROWS_MAX, Row, UsedUp,
 };
 use proto::{
     approval::{self, Approval},
@@ -16,7 +16,8 @@ use proto::{
         CounterKey, Identity,
         lease::{LeaseRequest, LeaseReturn, SpentReport},
         ledger::{
-            Definition, LeaseBatch, LeaseBatchReply, LeaseStatus, LimitWindow, NodeSession, Refusal,
+            Definition, LEASE_BATCH_MAX, LeaseBatch, LeaseBatchReply, LeaseStatus, LimitWindow,
+            NodeSession, Refund, Refusal,
         },
     },
     location::{Locate, LocationKey},
@@ -147,9 +148,31 @@ pub enum Request {
     Recall(CounterKey),
     /// The voters whose disks are too slow to lead. Any voter responds, without waiting for a disk.
     FailingDisks,
+    /// A [`Request::LeaseBatch`], and the refunds under rolling limits that are applied before it.
+    Refund {
+        session: NodeSession,
+        /// At most [`LEASE_BATCH_MAX`].
+        refunds: Vec<Refund>,
+        batch: LeaseBatch,
+    },
 }
 
 impl Request {
+    /// The session that it belongs to.
+    pub(crate) fn session(&self) -> Option<NodeSession> {
+        match self {
+            Request::Define { session, .. }
+            | Request::Lease { session, .. }
+            | Request::Return { session, .. }
+            | Request::LeaseBatch { session, .. }
+            | Request::Allow { session, .. }
+            | Request::Release { session, .. }
+            | Request::Refund { session, .. }
+            | Request::ReportSpent { session, .. } => Some(*session),
+            _ => None,
+        }
+    }
+
     /// The version of the rules since which every voter knows this request. It must not be sent earlier.
     pub fn rules_min(&self) -> u32 {
         match self {
@@ -162,6 +185,7 @@ impl Request {
             | Request::Losses
             | Request::Recall(_) => ALLOWANCE_RULES,
             Request::FailingDisks => DISK_RULES,
+            Request::Refund { .. } => FLEET_RULES,
             Request::Location(_) | Request::Locate(_) => LOCATION_RULES,
             Request::Approval(change) if change.has_details() => DETAILS_RULES,
             Request::DetailedApprovals(_)
@@ -188,6 +212,9 @@ impl Request {
             Request::Define { definitions, .. } => definitions.len() <= DEFINITIONS_MAX,
             Request::ReportSpent { reports, .. } => reports.len() <= REPORTS_MAX,
             Request::LeaseBatch { batch, .. } => batch.is_within_bounds(),
+            Request::Refund { refunds, batch, .. } => {
+                refunds.len() <= LEASE_BATCH_MAX && batch.is_within_bounds()
+            }
             Request::Allow { windows, .. } | Request::Release { windows, .. } => {
                 windows.len() <= ALLOWANCES_MAX
             }

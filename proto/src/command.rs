@@ -9,7 +9,7 @@ use crate::{
         CounterKey, Identity,
         ledger::{
             Definition, LeaseBatch, LeaseBatchReply, LeaseRequest, LeaseReturn, LeaseStatus,
-            LimitWindow, NodeSession, Refusal, SpentReport,
+            LimitWindow, NodeSession, Refund, Refusal, SpentReport,
         },
     },
     location::Locate,
@@ -35,7 +35,9 @@ pub use crate::id::NodeId;
 ///    [`Command::Release`] and [`Command::LeaseBatch`].
 /// 8. Stored grants may have the keys `rank` and `applied`. Limits may be rolling, a window that
 ///    has begun may get allowances, and a return corrects what was reported as spent.
-pub const RULES_VERSION: u32 = 8;
+/// 9. A lease follows its node's use of the counter, and a refund under a rolling limit removes the
+///    date of its own call: [`Command::Refund`].
+pub const RULES_VERSION: u32 = 9;
 /// Most commands in one batch.
 pub const COMMANDS_MAX: usize = 1_024;
 /// Most bytes of one encoded batch. A command of the control plane is a batch of its own and may be as large as its
@@ -178,6 +180,11 @@ pub enum Command {
     Release {
         session: NodeSession,
         windows: Vec<LimitWindow>,
+    },
+    /// Records refunds under rolling limits. Since version 9 of the rules.
+    Refund {
+        session: NodeSession,
+        refunds: Vec<Refund>,
     },
 }
 

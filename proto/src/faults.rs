@@ -142,10 +142,22 @@ pub enum Fault {
     RefundStaysSpent,
     /// Holder: a reset does not lower its own count. Caught by: a node counts from a reset.
     ResetUnheard,
+    /// Holder: a refusal that has expired denies calls while the next request is on its way. Caught
+    /// by: a call that fits into the span is admitted.
+    ExpiredRefusalDenies,
+    /// Holder: a refund does not say when its call was charged. Caught by: a call that fits into the
+    /// span is admitted.
+    RefundTakesOldestDate,
+    /// Holder: a refund says that its call was charged just now. Caught by: charged <= max in every
+    /// span.
+    RefundTakesNewestDate,
+    /// Holder: a call of a rolling limit's last window is not refunded. Caught by: a call that fits
+    /// into the span is admitted.
+    RefundEndsAtBorder,
 }
 
 impl Fault {
-    pub const ALL: [Fault; 56] = [
+    pub const ALL: [Fault; 60] = [
         Fault::MergeWithoutWindowCheck,
         Fault::RetryGrantsTwice,
         Fault::UncappedGrant,
@@ -202,6 +214,10 @@ impl Fault {
         Fault::RefundKeepsItsDate,
         Fault::RefundStaysSpent,
         Fault::ResetUnheard,
+        Fault::ExpiredRefusalDenies,
+        Fault::RefundTakesOldestDate,
+        Fault::RefundTakesNewestDate,
+        Fault::RefundEndsAtBorder,
     ];
 }
 

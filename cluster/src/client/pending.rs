@@ -1,7 +1,7 @@
 //! Requests without a response.
 
 use crate::wire::Request;
-use proto::{command::NodeId, limit::ledger::NodeSession, time::Now};
+use proto::{command::NodeId, time::Now};
 
 #[derive(Debug)]
 pub(super) struct PendingRequest {
@@ -50,21 +50,7 @@ impl PendingRequest {
     pub(super) fn is_lease(&self) -> bool {
         matches!(
             self.request,
-            Request::Lease { .. } | Request::LeaseBatch { .. }
+            Request::Lease { .. } | Request::LeaseBatch { .. } | Request::Refund { .. }
         )
-    }
-}
-
-/// The session that a request belongs to.
-pub(super) fn session_of(request: &Request) -> Option<NodeSession> {
-    match request {
-        Request::Define { session, .. }
-        | Request::Lease { session, .. }
-        | Request::Return { session, .. }
-        | Request::LeaseBatch { session, .. }
-        | Request::Allow { session, .. }
-        | Request::Release { session, .. }
-        | Request::ReportSpent { session, .. } => Some(*session),
-        _ => None,
     }
 }

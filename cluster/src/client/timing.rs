@@ -29,6 +29,7 @@ impl ResponseTimes {
             | Request::LeaseBatch { .. }
             | Request::Allow { .. }
             | Request::Release { .. }
+            | Request::Refund { .. }
             | Request::ReportSpent { .. }
             | Request::Locate(_)
             | Request::Approval(_)

@@ -647,6 +647,29 @@ fn exchanges_of_rules_7() -> Vec<(Request, Response)> {
     ]
 }
 
+fn refunds() -> Vec<proto::limit::ledger::Refund> {
+    vec![proto::limit::ledger::Refund {
+        balance: lease_batch().balances[0],
+        charged_ms: AT.now_ms,
+    }]
+}
+
+fn commands_of_rules_9() -> Vec<Command> {
+    vec![Command::Refund {
+        session: SESSION,
+        refunds: refunds(),
+    }]
+}
+
+fn exchanges_of_rules_9() -> Vec<(Request, Response)> {
+    let request = Request::Refund {
+        session: SESSION,
+        refunds: refunds(),
+        batch: lease_batch(),
+    };
+    vec![(request, Response::Done { at: AT })]
+}
+
 fn changes_of_marks() -> [marks::Change; 3] {
     let call = marks::MarkingCall {
         who: "w".into(),
@@ -778,6 +801,7 @@ pub(super) fn samples() -> Vec<(String, Vec<u8>)> {
         (5, exchanges_of_rules_5()),
         (6, exchanges_of_rules_6()),
         (7, exchanges_of_rules_7()),
+        (9, exchanges_of_rules_9()),
     ] {
         for (number, (request, response)) in exchanges.iter().enumerate() {
             add(format!("request {number} of rules {rules}"), &|b| {
@@ -795,6 +819,7 @@ pub(super) fn samples() -> Vec<(String, Vec<u8>)> {
         ("batch of rules 5", 5, commands_of_rules_5()),
         ("batch of rules 6", 6, commands_of_rules_6()),
         ("batch of rules 7", 7, commands_of_rules_7()),
+        ("batch of rules 9", 9, commands_of_rules_9()),
     ] {
         let batch = Batch {
             now_ms: AT.now_ms,
@@ -849,7 +874,8 @@ fn what_version_1_wrote_is_read() {
                 4 => batch.commands == [Command::Locate(locate())],
                 5 => batch.commands == commands_of_rules_5(),
                 6 => batch.commands == commands_of_rules_6(),
-                _ => batch.commands == commands_of_rules_7(),
+                7 => batch.commands == commands_of_rules_7(),
+                _ => batch.commands == commands_of_rules_9(),
             }),
         };
         assert!(read, "{name}");

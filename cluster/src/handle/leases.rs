@@ -4,11 +4,14 @@
 use super::{Handle, LEASE_TIMEOUT, error_of, expect_done};
 use crate::{
     error::Error,
-    wire::{ALLOWANCE_RULES, LogPosition, Request, Response, SPENT_RULES},
+    wire::{ALLOWANCE_RULES, FLEET_RULES, LogPosition, Request, Response, SPENT_RULES},
 };
-use proto::limit::ledger::{
-    Balance, LeaseBatch, LeaseBatchReply, LeaseOutcome, LeaseReturn, LimitWindow, NodeSession,
-    SpentReport,
+use proto::limit::{
+    lease::Message,
+    ledger::{
+        Balance, LeaseBatch, LeaseBatchReply, LeaseOutcome, LeaseReturn, LimitWindow, NodeSession,
+        SpentReport,
+    },
 };
 
 impl Handle {
@@ -19,10 +22,28 @@ impl Handle {
         session: NodeSession,
         batch: LeaseBatch,
     ) -> Result<(LeaseBatchReply, LogPosition), Error> {
-        let until_ns = self.deadline_ns(LEASE_TIMEOUT);
         let balances = batch.balances.len();
+        let requests = lease_requests(session, batch, self.known_rules());
+        self.exchange_leases(requests, balances).await
+    }
+
+    /// Sends the batch of an outbox's message as [`Handle::lease_batch`] does, with its refunds.
+    pub async fn lease_message(
+        &self,
+        message: &Message,
+    ) -> Result<(LeaseBatchReply, LogPosition), Error> {
+        let requests = message_requests(message, self.known_rules());
+        self.exchange_leases(requests, message.balances.len()).await
+    }
+
+    async fn exchange_leases(
+        &self,
+        requests: Vec<Request>,
+        balances: usize,
+    ) -> Result<(LeaseBatchReply, LogPosition), Error> {
+        let until_ns = self.deadline_ns(LEASE_TIMEOUT);
         let mut pending = Vec::new();
-        for request in lease_requests(session, batch, self.known_rules()) {
+        for request in requests {
             pending.push(self.begin_request(request, until_ns).await?);
         }
         let mut responses = Vec::new();
@@ -57,6 +78,21 @@ impl Handle {
         let until_ns = self.deadline_ns(LEASE_TIMEOUT);
         expect_done(self.send_request(request, until_ns).await?)
     }
+}
+
+/// The requests that carry a message under these rules. [`lease_reply`] joins their responses.
+pub fn message_requests(message: &Message, rules: u32) -> Vec<Request> {
+    let session = message.session;
+    let batch = message.batch();
+    if rules < FLEET_RULES || message.refunds.is_empty() {
+        return lease_requests(session, batch, rules);
+    }
+    let refunds = message.refunds.clone();
+    vec![Request::Refund {
+        session,
+        refunds,
+        batch,
+    }]
 }
 
 /// The requests that carry a batch under these rules; at least one.

@@ -224,6 +224,15 @@ impl Replica {
                 let release = Command::Release { session, windows };
                 self.enqueue_for_session(session, requester, vec![release], now);
             }
+            Request::Refund {
+                session,
+                refunds,
+                batch,
+            } => {
+                let refund = Command::Refund { session, refunds };
+                let leases = Command::LeaseBatch { session, batch };
+                self.enqueue_for_session(session, requester, vec![refund, leases], now);
+            }
             Request::ReportSpent { session, reports } => {
                 let report = Command::ReportSpent { session, reports };
                 self.enqueue_for_session(session, requester, vec![report], now);

@@ -9,6 +9,7 @@ use proto::{
     approval,
     command::{BATCH_BYTES_MAX, COMMANDS_MAX, Command, Member, NodeId, Reply},
     control::Position,
+    limit::ledger::NodeSession,
     location::LocationKey,
     vault,
 };
@@ -104,6 +105,8 @@ pub(super) struct Removal {
 pub(super) struct ProposalQueue {
     /// Requests without a response, in whichever queue they are.
     pub(super) waiting: usize,
+    /// Those of them that were sent under a session. Their ids are unique only within it.
+    of_sessions: BTreeMap<(NodeId, u64), NodeSession>,
     pub(super) inbox: VecDeque<QueuedRequest>,
     queue: VecDeque<PendingProposal>,
     queued_commands: usize,
@@ -149,6 +152,7 @@ impl PendingProposal {
     pub(super) fn weight(&self) -> usize {
         let weight = |command: &Command| match command {
             Command::LeaseBatch { batch, .. } => batch.balances.len() + batch.orders.len(),
+            Command::Refund { refunds, .. } => refunds.len(),
             Command::Allow { windows, .. } | Command::Release { windows, .. } => windows.len(),
             _ => 1,
         };
@@ -170,6 +174,23 @@ impl PendingProposal {
 }
 
 impl ProposalQueue {
+    /// Counts a request until it is answered. Returns `false` for a repetition of one that still
+    /// waits. Nodes repeat what takes long, and a slow leader would commit each copy.
+    pub(super) fn begin(&mut self, requester: Requester, request: &Request) -> bool {
+        let is_repeated = request.session().is_some_and(|session| {
+            let key = (requester.node, requester.id);
+            self.of_sessions.insert(key, session) == Some(session)
+        });
+        self.waiting += usize::from(!is_repeated);
+        !is_repeated
+    }
+
+    /// A request has been answered.
+    pub(super) fn end(&mut self, requester: Requester) {
+        self.waiting = self.waiting.saturating_sub(1);
+        self.of_sessions.remove(&(requester.node, requester.id));
+    }
+
     /// Takes this many commands from the node's rate. Returns `false` if it has used up a second's worth.
     pub(super) fn take_rate(
         &mut self,
@@ -369,7 +390,7 @@ pub(super) fn response(replies: &[Reply], at: LogPosition) -> Response {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use proto::limit::{CounterKey, ledger::NodeSession};
+    use proto::limit::CounterKey;
     use std::sync::Arc;
 
     fn proposal(commands: usize) -> PendingProposal {

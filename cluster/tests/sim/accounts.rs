@@ -282,6 +282,12 @@ impl QuotaAccounts {
             (Command::LeaseBatch { session, batch }, Reply::LeaseBatch(reply)) => {
                 self.lease_batch(*session, batch, reply, now_ms)?;
             }
+            (Command::Refund { session, refunds }, Reply::Done) => {
+                self.scenes.note(Scene::RefundDated);
+                for refund in refunds {
+                    self.balance(*session, &refund.balance, now_ms)?;
+                }
+            }
             (Command::Allow { session, windows }, Reply::Allowed(units)) => {
                 for (window, units) in windows.iter().zip(units) {
                     self.allowed(*session, *window, *units, now_ms)?;
@@ -768,6 +774,7 @@ fn session_of(command: &Command) -> Option<NodeSession> {
         Command::Define { session, .. }
         | Command::Lease { session, .. }
         | Command::LeaseBatch { session, .. }
+        | Command::Refund { session, .. }
         | Command::Return { session, .. } => Some(*session),
         _ => None,
     }

@@ -159,6 +159,7 @@ impl World {
                         Wait::Pending(waiting) => {
                             call.has_waited = true;
                             gateway.calls.waiting.insert((index, waiting), id);
+                            self.note_if_counted(Scene::PacedWaited);
                             return self.note(Scene::Waited);
                         }
                     }
@@ -253,6 +254,12 @@ impl World {
         if let Some(plan) = self.plan.failing {
             return self.failing_refused(plan, denial, call.read_true_ns);
         }
+        if self.plan.fleet.is_some() {
+            return self.fleet_refused(call.charges[0].0, denial);
+        }
+        if self.plan.is_fitting {
+            return self.fitting_refused(denial, call.read_true_ns);
+        }
         if self.plan.is_calm {
             return self.calm_refused(call.charges[0].1, denial);
         }
@@ -283,7 +290,11 @@ impl World {
     fn call_admitted(&mut self, host: usize, id: u64) {
         self.note(Scene::Admitted);
         let long = self.rng.below(10) == 0;
-        let work_ns = (1 + self.rng.below(if long { 4_000 } else { 100 })) * MS;
+        let work_ns = if self.plan.is_fitting {
+            self.fitting_admitted((host, id))
+        } else {
+            (1 + self.rng.below(if long { 4_000 } else { 100 })) * MS
+        };
         let run = self.hosts[host].run;
         let call = self.gateway(host).and_then(|g| g.calls.running.get(&id));
         let has_waited = call.is_some_and(|call| call.has_waited);
@@ -313,6 +324,10 @@ impl World {
     /// The reply's stream has ended.
     pub fn call_settles(&mut self, host: usize, id: u64) {
         let refunds = self.rng.below(1_000) < self.plan.refunds || self.calm_crosses_refill(host);
+        let refunds = refunds || self.fitting.is_failing;
+        if self.fitting.is_failing {
+            self.fitting_failed((host, id));
+        }
         let now = self.now(host);
         let Some(gateway) = self.gateway(host) else {
             return;
@@ -354,14 +369,9 @@ impl World {
         if c.bucket_number != number {
             return 0;
         }
-        let before = (c.bucket.remaining(), c.holder.spent(&c.bucket));
         let is_back = match refund_max {
             Some(most) => c.holder.refund(&c.bucket, ticket, most, now) == Settled::Refunded,
-            None => {
-                c.holder.roll_back(&c.bucket, ticket, now);
-                // There is no return value, but the bucket shows it.
-                c.bucket.remaining() > before.0 || c.holder.spent(&c.bucket) < before.1
-            }
+            None => c.holder.roll_back(&c.bucket, ticket, now),
         };
         if is_back {
             if refund_max.is_some() {

@@ -90,7 +90,9 @@ impl Check {
         oracle.set_rules_max(u32::MAX);
         let jumps = !plan.disturbances.contains(&Disturbance::ClockJump);
         // Within a term replicated time follows a boot clock, which drifts by up to a part in 5,000.
-        let drift_ms = (plan.sleep_ns / MS / 5_000) as i64;
+        let is_long = plan.fleet.is_some() || plan.is_fitting;
+        let calls_ms = if is_long { 600_000 } else { 0 };
+        let drift_ms = ((plan.sleep_ns / MS + calls_ms) / 5_000) as i64;
         let roles = oracle.members().map(|(node, entry)| (node, entry.role));
         let roles: BTreeMap<NodeId, Role> = roles.collect();
         let clients = roles.iter().filter(|(_, role)| **role == Role::Client);

@@ -1,6 +1,6 @@
 //! Events and their queue.
 
-use super::{disk::Chunks, failing::FailingPlan, net::Packet};
+use super::{disk::Chunks, failing::FailingPlan, fleet::FleetPlan, net::Packet};
 use cluster::machine::Manifest;
 use proto::command::NodeId;
 use raft::eraftpb::Message;
@@ -55,6 +55,13 @@ pub enum Event {
     PacedCall {
         index: usize,
     },
+    /// The next call of a fleet's agent of this key arrives.
+    FleetCall {
+        plan: FleetPlan,
+        index: usize,
+    },
+    /// The next parallel calls under a rolling limit arrive.
+    Burst,
     /// The next step of a paced run's incident.
     Incident {
         step: u64,

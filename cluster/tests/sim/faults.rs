@@ -9,6 +9,7 @@ use super::{
     calm::{COUNTS_FROM_RESET, FITTING_IS_ADMITTED, SLOW_LEADER_IS_KEPT},
     check::{ALL_OR_NOTHING, STRAY_IS_NAMED},
     failing::{DOES_NOT_LEAD, MAJORITY_SERVES, NAMED, NO_CIRCLES},
+    fitting::FITS_THE_SPAN,
     idle::NOT_SHOWN,
     marks::NO_MARK_MISSED,
     paced::{BOUNDED_LOSS, ELECTION_DENIES_NOBODY, Incident, LOWERED, NO_VAIN_WAIT, TRUE_DENIAL},
@@ -25,7 +26,7 @@ const NOTHING_TWICE: &str = "spent + returned + bucket <= granted";
 const ONLY_RETURNS: &str = "only what was returned is credited";
 
 /// The fault, the disturbances that it needs to do harm, and the invariant that must detect it.
-const TABLE: [(Fault, &[Disturbance], &str); 56] = [
+const TABLE: [(Fault, &[Disturbance], &str); 60] = [
     (
         Fault::ReturnWithoutTaking,
         &[],
@@ -174,6 +175,10 @@ const TABLE: [(Fault, &[Disturbance], &str); 56] = [
     (Fault::RefundKeepsItsDate, &[], IN_SPAN),
     (Fault::RefundStaysSpent, &[], FITTING_IS_ADMITTED),
     (Fault::ResetUnheard, &[], COUNTS_FROM_RESET),
+    (Fault::ExpiredRefusalDenies, &[], FITS_THE_SPAN),
+    (Fault::RefundTakesOldestDate, &[], FITS_THE_SPAN),
+    (Fault::RefundTakesNewestDate, &[], IN_SPAN),
+    (Fault::RefundEndsAtBorder, &[], FITS_THE_SPAN),
 ];
 
 /// Some invariants are checked in one kind of run only, so the other seeds need not be run.
@@ -184,6 +189,7 @@ fn can_show(plan: &Plan, fault: Fault, invariant: &str) -> bool {
             plan.incident == Some(Incident::LeaderKilled)
         }
         IN_SPAN => plan.limits[0].is_rolling,
+        FITS_THE_SPAN => plan.is_fitting,
         BOUNDED_LOSS => plan.incident == Some(Incident::Crashes),
         LOWERED => plan.incident == Some(Incident::Lowered),
         FITTING_IS_ADMITTED | SLOW_LEADER_IS_KEPT | COUNTS_FROM_RESET => plan.is_calm,

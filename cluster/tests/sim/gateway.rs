@@ -16,7 +16,7 @@ use proto::{
     control::Control,
     limit::{
         bucket::Bucket,
-        lease::{AllowanceRequest, Allowances, Holder, LeaseReturn},
+        lease::{AllowanceRequest, Allowances, Holder, LeaseReturn, Outbox},
         ledger::{Definition, LimitWindow, NodeSession, Refusal},
     },
     time::Now,
@@ -90,6 +90,7 @@ pub struct Gateway {
     /// Until when the task that asks for allowances sleeps; boot clock.
     pub allowances_due_ns: Option<u64>,
     pub is_releasing: bool,
+    pub outbox: Outbox,
     /// Batches of leases that wait for their responses.
     pub exchanges: BTreeMap<u64, Exchange>,
     /// The rules that its build knows, and those that it knows the cluster to apply.
@@ -147,6 +148,7 @@ impl Gateway {
             allowances: Allowances::default(),
             allowances_due_ns: None,
             is_releasing: false,
+            outbox: Outbox::default(),
             exchanges: BTreeMap::new(),
             rules_max,
             rules: 0,

@@ -9,15 +9,14 @@ use super::{
     world::World,
 };
 use cluster::{
-    handle::{lease_reply, lease_requests},
+    handle::{lease_reply, message_requests},
     wire::{ALLOWANCE_RULES, Push, ROLLING_RULES, Request, Response},
 };
 use proto::{
     limit::{
         Identity,
         bucket::Bucket,
-        lease::{AllowanceRequest, Balance, Effect, Holder, LeaseResponse, PendingRequest},
-        ledger::{LeaseBatch, NodeSession},
+        lease::{AllowanceRequest, Effect, Holder, LeaseResponse, Message},
     },
     time::Now,
 };
@@ -28,9 +27,7 @@ const CLOSE_NS: u64 = 5 * SECOND;
 /// A batch on its way. Under earlier rules it consists of several requests.
 #[derive(Debug)]
 pub struct Exchange {
-    session: NodeSession,
-    requests: Vec<PendingRequest>,
-    balances: Vec<Balance>,
+    message: Message,
     /// The outer `None`: that request is not finished.
     responses: Vec<Option<Option<Response>>>,
 }
@@ -111,7 +108,9 @@ impl Gateway {
     }
 
     pub fn is_asking(&self) -> bool {
-        self.exchanges.values().any(|own| !own.requests.is_empty())
+        self.exchanges
+            .values()
+            .any(|own| !own.message.requests.is_empty())
     }
 
     /// When an allowance is to be asked for, or the wait of a closing node ends; boot clock.
@@ -172,20 +171,15 @@ impl Gateway {
         true
     }
 
-    fn send_batch(&mut self, requests: Vec<PendingRequest>, balances: Vec<Balance>, now: Now) {
-        let Some(session) = self.session else {
-            return;
-        };
-        let batch = LeaseBatch {
-            balances: balances.clone(),
-            orders: requests.iter().map(PendingRequest::order).collect(),
-        };
-        let parts = lease_requests(session, batch, self.rules);
+    /// Sends the next message of the outbox, and returns its number of requests and balances.
+    fn send_message(&mut self, now: Now) -> Option<usize> {
+        let round_trip = self.client.round_trip();
+        let message = self.outbox.next_message(self.session?, round_trip, now)?;
+        let count = message.requests.len() + message.balances.len();
+        let parts = message_requests(&message, self.rules);
         let number = self.exchanges.keys().next_back().map_or(0, |last| last + 1);
         let exchange = Exchange {
-            session,
-            requests,
-            balances,
+            message,
             responses: vec![None; parts.len()],
         };
         self.exchanges.insert(number, exchange);
@@ -193,6 +187,7 @@ impl Gateway {
             let pending = SentRequest::Leases(number, part);
             self.send_request(request, LEASE_TIMEOUT_NS, pending, now);
         }
+        Some(count)
     }
 
     pub fn exchange_answered(
@@ -208,11 +203,14 @@ impl Gateway {
             self.exchanges.insert(number, exchange);
             return;
         }
-        let session = exchange.session;
+        let message = exchange.message;
+        let session = message.session;
         let responses: Option<Vec<Response>> = exchange.responses.into_iter().flatten().collect();
-        let reply = responses.and_then(|all| lease_reply(all, exchange.balances.len()).ok());
+        let reply = responses.and_then(|all| lease_reply(all, message.balances.len()).ok());
+        let at = reply.as_ref().map(|(_, at)| *at);
+        self.outbox.message_ended(&message, at, now);
         let Some((reply, at)) = reply else {
-            for request in &exchange.requests {
+            for request in &message.requests {
                 for c in self.counters_of(request.request.key) {
                     c.holder.request_failed(request, now);
                 }
@@ -221,17 +219,21 @@ impl Gateway {
         };
         self.allowances.hear(session, at.now_ms);
         self.clock.update(at, now);
-        for (request, outcome) in exchange.requests.iter().zip(reply.leases) {
+        for (request, outcome) in message.requests.iter().zip(reply.leases) {
             let response = LeaseResponse {
                 session,
                 at,
                 outcome,
             };
+            let has_allowance = self.allowances.has_any(request.request.identity);
             for c in self.counters_of(request.request.key) {
                 c.holder.handle_response(&c.bucket, request, &response, now);
+                if has_allowance {
+                    c.holder.forgo_renewal();
+                }
             }
         }
-        let recorded = exchange.balances.iter().zip(reply.recorded);
+        let recorded = message.balances.iter().zip(reply.recorded);
         for (balance, _) in recorded.filter(|(_, is_recorded)| *is_recorded) {
             for c in self.counters_of(balance.key) {
                 c.holder.balance_recorded(session, balance);
@@ -246,17 +248,24 @@ impl World {
         let Some(gateway) = self.gateway(host) else {
             return false;
         };
-        let mut requests = Vec::new();
-        let mut balances = Vec::new();
+        let mut is_refill = false;
+        let mut has_effect = false;
         let mut answer = None;
         'holders: for (index, c) in gateway.counters.iter_mut().enumerate() {
             while let Some(effect) = c.holder.poll(&c.bucket, now) {
+                has_effect = true;
                 match effect {
-                    Effect::SendRequest(request) => requests.push(request),
+                    Effect::SendRequest(request) => {
+                        is_refill |= !request.request.waiting;
+                        gateway.outbox.order(request);
+                    }
                     // A faulty holder could send balances for ever, and must be inspected meanwhile.
-                    Effect::SendBalance(_, balance) => {
-                        balances.push(balance);
+                    Effect::SendBalance(session, balance) => {
+                        gateway.outbox.report(session, balance, None);
                         break;
+                    }
+                    Effect::SendRefund(session, balance, charged_ns) => {
+                        gateway.outbox.report(session, balance, Some(charged_ns));
                     }
                     Effect::Admit(call, ticket) => answer = Some((index, call, Ok(ticket))),
                     Effect::Deny(call, denial) => answer = Some((index, call, Err(denial))),
@@ -266,11 +275,7 @@ impl World {
                 }
             }
         }
-        let count = requests.len() + balances.len();
-        let is_refill = requests.iter().any(|own| !own.request.waiting);
-        if count > 0 {
-            gateway.send_batch(requests, balances, now);
-        }
+        let count = gateway.send_message(now).unwrap_or(0);
         let has_tended = gateway.tend_allowances(now);
         let is_earlier = gateway.rules < ALLOWANCE_RULES;
         if is_refill && self.plan.is_calm && self.plan.refunds > 0 {
@@ -282,7 +287,7 @@ impl World {
             self.note(Scene::LeasedTogether);
         }
         let Some((index, call, result)) = answer else {
-            return count > 0 || has_tended;
+            return has_effect || count > 0 || has_tended;
         };
         self.call_continues(host, index, call, result);
         true

@@ -3,6 +3,7 @@
 use super::{
     clock::{MS, SECOND},
     failing::FailingPlan,
+    fleet::FleetPlan,
     net::Weather,
     paced::{self, Incident},
 };
@@ -137,6 +138,10 @@ pub struct Plan {
     pub incident: Option<Incident>,
     /// Disks are very slow or hang, and nothing else fails.
     pub failing: Option<FailingPlan>,
+    /// Agents stay below their limit on any number of nodes, and their waits are counted.
+    pub fleet: Option<FleetPlan>,
+    /// Nothing fails, and each denial of a rolling limit is judged.
+    pub is_fitting: bool,
     /// [`Disturbance::SlowDisk`] makes a sync take seconds.
     pub has_long_syncs: bool,
     /// The version of the rules at the start. An upgrade brings the next one.
@@ -237,6 +242,8 @@ impl Plan {
             is_calm: false,
             incident: None,
             failing: None,
+            fleet: None,
+            is_fitting: false,
             has_long_syncs: seed.is_multiple_of(20),
             rules: RULES_VERSION - if upgrades { rng.below(3) as u32 } else { 0 },
             lull_ns: 0..0,
@@ -244,11 +251,28 @@ impl Plan {
         };
         match seed % 10 {
             7 if seed % 50 == 47 => plan.failing(&mut rng),
+            9 if seed % 50 == 49 => plan.fitting(&mut rng),
             9 => plan.calm(&mut rng),
             7 => plan.paced(&mut rng),
             3 | 6 => plan.idle(&mut rng),
             2 | 8 => plan.rolling(),
             _ => plan,
+        }
+    }
+
+    /// Three voters and as many lease clients as make this many nodes. Nothing disturbs them.
+    pub fn healthy(self, nodes: u64) -> Self {
+        Self {
+            voters: 3,
+            clients: nodes - 3,
+            disturbances: Vec::new(),
+            chaos_ns: 0,
+            refunds: 0,
+            tick_ms: 100,
+            far_ns: 0,
+            snapshot_after_bytes: 1 << 20,
+            rules: RULES_VERSION,
+            ..self
         }
     }
 
@@ -354,7 +378,8 @@ impl Plan {
 
     /// Whether callers give up, and many things fail at once.
     pub fn is_stormy(&self) -> bool {
-        !self.is_calm && self.incident.is_none() && self.failing.is_none()
+        let is_healthy = self.is_calm || self.is_fitting || self.fleet.is_some();
+        !is_healthy && self.incident.is_none() && self.failing.is_none()
     }
 
     /// What the holder of a key leases from, on a node that has these maxima.

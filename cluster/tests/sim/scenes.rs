@@ -98,6 +98,8 @@ scenes! {
     SpentUnseen = "charges of counters that the ledger had not seen",
     LeasedTogether = "messages for several counters",
     LeasedAsBefore = "messages in the form of earlier rules",
+    RefundDated = "refunds that named the time of their calls",
+    DeniedInFullSpan = "denials of rolling limits that were judged",
     Paced = "calls of paced callers in healthy clusters",
     PacedWaited = "such calls that waited",
     AdmittedAfterElection = "paced calls that waited after the leader was killed",
@@ -156,6 +158,10 @@ impl Counts {
         for (sum, one) in self.0.iter_mut().zip(other.0) {
             *sum += one;
         }
+    }
+
+    pub fn of(&self, scene: Scene) -> u64 {
+        self.0[scene as usize]
     }
 
     /// Scenes that did not occur.

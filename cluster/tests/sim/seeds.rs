@@ -106,6 +106,7 @@ impl fmt::Display for Total {
             steps,
             true_ns,
             counts,
+            ..
         } = &self.figures;
         writeln!(
             f,

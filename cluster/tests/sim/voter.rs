@@ -278,10 +278,11 @@ impl World {
         let must_sync = persist.must_sync;
         let number = persist.number;
         let delay_ns = self.disk_ns(host, must_sync);
+        let commands_ns = self.fleet_writes(host, &persist);
         let true_ns = self.true_ns;
         let disk = &mut self.hosts[host].disk;
         disk.write(persist);
-        disk.busy_until_ns = disk.busy_until_ns.max(true_ns + delay_ns);
+        disk.busy_until_ns = disk.busy_until_ns.max(true_ns + delay_ns) + commands_ns;
         let wait_ns = disk.busy_until_ns - true_ns;
         let run = self.hosts[host].run;
         let event = Event::Written {

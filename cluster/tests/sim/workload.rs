@@ -117,6 +117,12 @@ impl World {
         if let Some(plan) = self.plan.failing {
             return self.begin_failing(plan);
         }
+        if let Some(plan) = self.plan.fleet {
+            return self.begin_fleet(plan);
+        }
+        if self.plan.is_fitting {
+            return self.begin_fitting();
+        }
         if self.plan.is_calm {
             return self.begin_calm();
         }

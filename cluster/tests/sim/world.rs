@@ -8,6 +8,7 @@ use super::{
     disk::Disk,
     event::{Event, Queue},
     failing::Failing,
+    fitting::Fitting,
     gateway::Gateway,
     idle::Sleep,
     marks::MarkHistory,
@@ -73,6 +74,8 @@ pub struct Figures {
     pub steps: u64,
     pub true_ns: u64,
     pub counts: Counts,
+    /// Commands that the leader of a fleet has written while calls were counted.
+    pub commands: u64,
 }
 
 /// What an operator does with the leader of a healthy cluster.
@@ -104,6 +107,10 @@ pub struct World {
     pub calm: Calm,
     pub paced: Paced,
     pub failing: Failing,
+    pub fitting: Fitting,
+    /// From when on the calls of a fleet are counted.
+    pub counted_from_ns: u64,
+    pub counted_commands: u64,
     pub sleep: Sleep,
     pub tables: Tables,
     pub marks: MarkHistory,
@@ -142,6 +149,9 @@ impl World {
             calm: Calm::default(),
             paced: Paced::default(),
             failing: Failing::default(),
+            fitting: Fitting::default(),
+            counted_from_ns: u64::MAX,
+            counted_commands: 0,
             sleep: Sleep::Before,
             tables: Tables::default(),
             marks: MarkHistory::default(),
@@ -168,6 +178,7 @@ impl World {
             steps: self.steps,
             true_ns: self.true_ns,
             counts: self.scenes.counts(),
+            commands: self.counted_commands,
         }
     }
 
@@ -534,6 +545,8 @@ impl World {
             Event::Retire { host } => self.end(host, false),
             Event::CalmCall => self.calm_call(),
             Event::PacedCall { index } => self.paced_call(index),
+            Event::FleetCall { plan, index } => self.fleet_call(plan, index),
+            Event::Burst => self.burst(),
             Event::Incident { step } => self.incident(step),
             Event::Failing { plan, ms } => self.failing_step(plan, ms),
             Event::Drain => self.drain(),

@@ -50,6 +50,8 @@ pub struct Ticket {
     amount: u64,
     /// The bucket's `reports`, read before the units were taken.
     reports: u64,
+    /// The units were not taken before this moment of the boot clock.
+    taken_ns: u64,
 }
 
 impl Ticket {
@@ -59,6 +61,17 @@ impl Ticket {
     }
     pub fn amount(&self) -> u64 {
         self.amount
+    }
+    /// Whether it may be part of one of the bucket's first reports, this many.
+    pub(super) fn may_be_in(&self, reports: u64) -> bool {
+        self.reports < reports
+    }
+    pub(super) fn taken_ns(&self) -> u64 {
+        self.taken_ns
+    }
+    pub(super) fn taken_at(self, now: Now) -> Self {
+        let taken_ns = now.boot_ns;
+        Self { taken_ns, ..self }
     }
 }
 
@@ -121,6 +134,7 @@ impl Bucket {
                 window: self.window.load(Ordering::Acquire),
                 amount,
                 reports,
+                taken_ns: now.boot_ns,
             });
         }
         loop {
@@ -144,6 +158,7 @@ impl Bucket {
                         window,
                         amount,
                         reports,
+                        taken_ns: now.boot_ns,
                     });
                 }
                 Err(found) => word = found,
@@ -164,7 +179,7 @@ impl Bucket {
         })?;
         *wide -= amount - state.remaining.min(amount);
         self.settle_wide(&mut wide);
-        Some(self.ticket(state.epoch, amount))
+        Some(self.ticket(state.epoch, amount).taken_at(now))
     }
 
     /// Refunds a ticket if its epoch is still the bucket's and its window is not over; returns whether it did.
@@ -276,17 +291,23 @@ impl Bucket {
         self.ticket(state.epoch, amount)
     }
 
-    /// Call this after reading [`Bucket::remaining`] for a report of what is spent.
-    pub(super) fn note_report(&self) {
-        let reports = self.reports.load(Ordering::Acquire);
-        self.reports
-            .store(reports.wrapping_add(1), Ordering::Release);
+    /// Call this after reading [`Bucket::remaining`] for a report of what is spent. Returns how many
+    /// reports there have been.
+    pub(super) fn note_report(&self) -> u64 {
+        let reports = self.reports.load(Ordering::Acquire) + 1;
+        self.reports.store(reports, Ordering::Release);
+        reports
     }
 
-    /// Whether a ticket is of the present window, and may be part of a report.
+    /// Whether a ticket may be part of a report.
     pub(super) fn may_have_reported(&self, ticket: &Ticket) -> bool {
+        ticket.may_be_in(self.reports.load(Ordering::Acquire))
+    }
+
+    /// How often [`Bucket::install`] has been called since a ticket was taken.
+    pub(super) fn windows_since(&self, ticket: &Ticket) -> u64 {
         let state = BucketState::unpack(self.state.load(Ordering::Acquire));
-        state.epoch == ticket.epoch && self.reports.load(Ordering::Acquire) != ticket.reports
+        (state.epoch.wrapping_sub(ticket.epoch) & EPOCH_MASK) / 2
     }
 
     /// Units in the bucket, whether or not the lease is over.
@@ -315,6 +336,7 @@ impl Bucket {
             window: self.window.load(Ordering::Acquire),
             amount,
             reports: self.reports.load(Ordering::Acquire),
+            taken_ns: 0,
         }
     }
 

@@ -136,6 +136,12 @@ impl Limit {
         matches!(self.kind, Kind::Rate(Window::Rolling(_)))
     }
 
+    /// Whether the ledger refuses what exceeds `max`. It does so for a rolling limit in shadow mode
+    /// too, because only the ledger knows what has left the span. The call is then not denied.
+    pub fn is_bounded_by_ledger(&self) -> bool {
+        !self.counts_only || self.is_rolling()
+    }
+
     /// Whether a node may have an allowance of this limit. The ledger must see each new value of a
     /// `key` to count it.
     pub fn takes_allowances(&self) -> bool {

@@ -5,8 +5,8 @@ use super::{Broken, QuotaAccounts, Scene};
 use proto::limit::{
     CounterKey,
     ledger::{
-        ALLOWANCE_RULES, LeaseBatch, LeaseBatchReply, LeaseReturn, LimitWindow, NodeSession,
-        ROLLING_RULES, SpentReport,
+        ALLOWANCE_RULES, Balance, LeaseBatch, LeaseBatchReply, LeaseReturn, LimitWindow,
+        NodeSession, ROLLING_RULES, SpentReport,
     },
 };
 use std::collections::BTreeMap;
@@ -154,6 +154,41 @@ impl QuotaAccounts {
         max.map_or(0, |max| u128::from(max / 2))
     }
 
+    pub(super) fn balance(
+        &mut self,
+        session: NodeSession,
+        balance: &Balance,
+        now_ms: u64,
+    ) -> Result<(), Broken> {
+        let key = balance.key;
+        let window = balance.window;
+        let book = self.accounts.get_mut(&(key, window));
+        let line = book.and_then(|book| book.lines.get_mut(&session));
+        let is_newest = line.is_some_and(|line| {
+            line.is_implied = false;
+            line.is_confirmed = true;
+            if balance.returned_total > line.returned && self.rules >= ROLLING_RULES {
+                line.reported = line.reported.min(balance.spent_total.into());
+            }
+            balance.returned_total >= line.returned
+        });
+        let back = LeaseReturn {
+            key,
+            window,
+            returned_total: balance.returned_total,
+        };
+        self.returned(session, &back, now_ms)?;
+        let report = SpentReport {
+            key,
+            window,
+            spent_total: balance.spent_total,
+        };
+        if is_newest {
+            self.reported(session, &report, now_ms);
+        }
+        Ok(())
+    }
+
     pub(super) fn lease_batch(
         &mut self,
         session: NodeSession,
@@ -163,35 +198,10 @@ impl QuotaAccounts {
     ) -> Result<(), Broken> {
         let recorded = batch.balances.iter().zip(&reply.recorded);
         for (balance, _) in recorded.filter(|(_, is_recorded)| **is_recorded) {
-            let key = balance.key;
-            let window = balance.window;
-            if self.window_of(key, now_ms) < Some(window) {
+            if self.window_of(balance.key, now_ms) < Some(balance.window) {
                 return Err((RECORDED, format!("{balance:?} before its window")));
             }
-            let book = self.accounts.get_mut(&(key, window));
-            let line = book.and_then(|book| book.lines.get_mut(&session));
-            let is_newest = line.is_some_and(|line| {
-                line.is_implied = false;
-                line.is_confirmed = true;
-                if balance.returned_total > line.returned && self.rules >= ROLLING_RULES {
-                    line.reported = line.reported.min(balance.spent_total.into());
-                }
-                balance.returned_total >= line.returned
-            });
-            let back = LeaseReturn {
-                key,
-                window,
-                returned_total: balance.returned_total,
-            };
-            self.returned(session, &back, now_ms)?;
-            let report = SpentReport {
-                key,
-                window,
-                spent_total: balance.spent_total,
-            };
-            if is_newest {
-                self.reported(session, &report, now_ms);
-            }
+            self.balance(session, balance, now_ms)?;
         }
         for (order, outcome) in batch.orders.iter().zip(&reply.leases) {
             self.leased(session, &order.request, &outcome.verdict)?;

@@ -49,7 +49,7 @@ use crate::{
     lock,
 };
 use cluster::handle::{Clock, Error, Handle};
-use counter::{ChargeError, State};
+use counter::{ChargeError, State, UNREACHABLE_RETRY_MS};
 use directory::DirectoryQuota;
 use proto::{
     limit::{Charge, CounterKey, Kind, Limit},
@@ -116,10 +116,11 @@ impl ReserveError {
         }
     }
 
-    /// Earlier calls wait for the counter of this charge.
+    /// Earlier calls wait for the counter of this charge. When it has room is not known, but it will.
     pub(crate) fn behind(index: usize) -> Self {
         Self {
             index,
+            retry_after_ms: Some(UNREACHABLE_RETRY_MS),
             ..Self::of(Code::Limit)
         }
     }
@@ -269,6 +270,8 @@ impl Limiter {
     ///
     /// Charges must have the narrowest scope first, as in [`proto::policy::Verdict::Admit`]. Then a call that is
     /// refused by its own limit never holds quota that others share.
+    ///
+    /// A rolling limit in shadow mode refuses too. The caller then reserves again without it.
     pub async fn reserve(
         &self,
         charges: &[Charge<'_>],
@@ -311,7 +314,7 @@ impl Usage for Limiter {
         let now = (self.shared.clock)();
         let at_ms = self.shared.handle.ledger_ms(now);
         let beyond = |used: u64| used.checked_add(amount).is_none_or(|sum| sum > limit.max);
-        if limit.counts_only && limit.kind != Kind::InFlight {
+        if !limit.is_bounded_by_ledger() && limit.kind != Kind::InFlight {
             let (used, end_ms) = self.shared.usage_of(key, at_ms)?;
             return beyond(used).then(|| Some(end_ms.saturating_sub(at_ms).max(1)));
         }

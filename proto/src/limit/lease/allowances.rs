@@ -203,6 +203,13 @@ impl Allowances {
         (is_remembered && now.boot_ns < allowance.end_ns).then_some(allowance)
     }
 
+    /// Whether the node has an allowance of this limit, for the present window or the next.
+    pub fn has_any(&self, identity: Identity) -> bool {
+        let limit = self.limits.get(&identity);
+        let mut states = limit.into_iter().flat_map(|limit| limit.windows.values());
+        states.any(|state| matches!(state, State::Held(_)))
+    }
+
     /// From now on, the first call in a window without an allowance asks for one.
     pub fn ask_for_present_windows(&mut self) {
         self.asks_present = true;

@@ -1,17 +1,18 @@
 //! The holder: what calls, responses of the ledger and time do to the lease of one counter.
 //!
 //! This file has the state and the calls. `requests` decides when to ask for quota, `balances` what
-//! to give back and to report, and `responses` takes in what the ledger says.
+//! to give back and to report, `renewal` what happens when a window ends, and `responses` takes in what the ledger says.
 
 mod balances;
+mod renewal;
 mod requests;
 mod responses;
 mod rolling;
 
 use super::{
-    Balance, CounterView, Effect, IdleState, MS, QuotaDenial, RESEND_NS, RESERVE_NS,
-    RESERVE_REST_NS, RoundTrip, Subject, WAIT_MAX_NS, WAITING_MAX, Wait, WaitingCall,
-    denied::RememberedDenial, size::Demand, units,
+    CounterView, Effect, IdleState, MS, QuotaDenial, RESEND_NS, RESERVE_NS, RESERVE_REST_NS,
+    RoundTrip, Subject, WAIT_MAX_NS, WAITING_MAX, Wait, WaitingCall, denied::RememberedDenial,
+    size::Demand, units,
 };
 #[cfg(feature = "faults")]
 use crate::faults::Faults;
@@ -24,6 +25,7 @@ use crate::{
     },
     time::Now,
 };
+use rolling::LastWindow;
 use std::collections::VecDeque;
 
 /// One counter on one node: see the picture in the module's documentation. The counter's own [`Bucket`] is passed to
@@ -34,8 +36,10 @@ pub struct Holder {
     session: Option<NodeSession>,
     round_trip: RoundTrip,
     totals: LeaseTotals,
-    /// The last balance of a rolling limit's last window, and when it is sent.
-    closing: Option<Box<(Balance, u64)>>,
+    /// Only a rolling limit has it.
+    last: Option<Box<LastWindow>>,
+    /// How many counters the node has.
+    counters: u32,
     denied: Option<RememberedDenial>,
     /// The request that was sent and has no response yet.
     in_flight: Option<InFlightRequest>,
@@ -84,9 +88,14 @@ struct LeaseTotals {
     /// The ledger takes at least `reported` units for spent, and at most `claimed`.
     reported: u64,
     claimed: u64,
-    /// The ledger has yet to confirm a report that a refund has lowered. No higher one may overtake it.
-    is_lowering: bool,
-    has_asked_next: bool,
+    /// How many reports the bucket had counted at the latest claim, and when `reported` last rose.
+    claims: u64,
+    claims_reported: u64,
+    /// The ledger has yet to confirm a report that refunds have lowered, and no higher one may
+    /// overtake it. This is when the earliest of their calls was charged.
+    lowering_from_ns: Option<u64>,
+    /// The ledger has leased units ahead of calls, and the next window has not been asked for.
+    is_to_renew: bool,
     /// The units come from an allowance, and the ledger has not confirmed that it knows the counter.
     is_unrecorded: bool,
     /// Taken out of the bucket and kept for a large call.
@@ -118,7 +127,7 @@ enum RequestReason {
     Prefetch,
     /// To learn what a request without a response has granted.
     Reconcile,
-    /// A rolling limit's window has ended.
+    /// The window of a counter in use has ended.
     NextWindow,
 }
 
@@ -141,7 +150,8 @@ impl Holder {
             session,
             round_trip: RoundTrip::default(),
             totals: LeaseTotals::default(),
-            closing: None,
+            last: None,
+            counters: 0,
             denied: None,
             in_flight: None,
             unanswered_since_ns: None,
@@ -285,9 +295,8 @@ impl Holder {
             // Each amount fits at another time, which only the ledger knows.
             return None;
         }
-        // While a new request is on its way the last refusal still counts.
-        let is_retried = |sent: InFlightRequest| matches!(sent.reason, RequestReason::Call(amount) if denied.covers(amount));
-        let is_valid = denied.is_valid(now.boot_ns) || self.in_flight.is_some_and(is_retried);
+        let is_valid = denied.is_valid(now.boot_ns)
+            || planted!(self, ExpiredRefusalDenies) && self.in_flight.is_some();
         (is_valid && now.boot_ns < self.totals.end_ns).then_some(denied)
     }
 
@@ -301,7 +310,7 @@ impl Holder {
         (self.ledger_problem).filter(|_| now.boot_ns < self.request_after_ns)
     }
 
-    /// Refunds an admitted call within its window, up to `refund_max` units in all.
+    /// Refunds an admitted call while its units count, up to `refund_max` units in a window.
     pub fn refund(
         &mut self,
         bucket: &Bucket,
@@ -310,7 +319,7 @@ impl Holder {
         now: Now,
     ) -> Settled {
         let refunded = self.totals.refunded.saturating_add(ticket.amount());
-        if refunded > refund_max && self.can_refund(&ticket, now) {
+        if refunded > refund_max && self.can_refund(bucket, &ticket, now) {
             return Settled::RefundBound;
         }
         let settled = self.refund_unsent(bucket, ticket, now);
@@ -320,43 +329,42 @@ impl Holder {
         settled
     }
 
-    /// Refunds a call that was never sent, within its window. No peer can provoke this to get more calls, so it does not
-    /// count towards `refund_max`.
+    /// Refunds a call that was never sent, while its units count. No peer can provoke this to get more calls, so it does
+    /// not count towards `refund_max`.
     pub fn refund_unsent(&mut self, bucket: &Bucket, ticket: Ticket, now: Now) -> Settled {
-        match self.can_refund(&ticket, now) && self.refund_bucket(bucket, ticket, now) {
-            true => Settled::Refunded,
-            false => Settled::Charged,
+        if self.can_refund(bucket, &ticket, now) && self.roll_back(bucket, ticket, now) {
+            Settled::Refunded
+        } else {
+            Settled::Charged
         }
     }
 
-    fn can_refund(&self, ticket: &Ticket, now: Now) -> bool {
+    fn can_refund(&mut self, bucket: &Bucket, ticket: &Ticket, now: Now) -> bool {
         let totals = &self.totals;
         let live = totals.window == Some(ticket.window()) && now.boot_ns < totals.end_ns;
-        live || planted!(self, RefundAcrossWindows)
+        let is_carried = self.is_rolling() && self.rolling_totals(bucket, ticket).is_some();
+        live || is_carried || planted!(self, RefundAcrossWindows)
     }
 
-    /// Gives back the units of a call that was not admitted. This does not count as a refund.
-    pub fn roll_back(&mut self, bucket: &Bucket, ticket: Ticket, now: Now) {
-        self.refund_bucket(bucket, ticket, now);
-    }
-
-    fn refund_bucket(&mut self, bucket: &Bucket, ticket: Ticket, now: Now) -> bool {
+    /// Gives back the units of a call that was not admitted, and returns whether they still counted.
+    /// This does not count as a refund.
+    pub fn roll_back(&mut self, bucket: &Bucket, ticket: Ticket, now: Now) -> bool {
         if planted!(self, RefundAcrossWindows) {
             bucket.top_up(ticket.amount());
             return true;
         }
-        let is_dated = self.is_rolling() && bucket.may_have_reported(&ticket);
-        if is_dated && !planted!(self, RefundKeepsItsDate) {
-            self.return_reported(&ticket, now);
-            self.denied = None;
-            return true;
-        }
-        let back = bucket.refund(ticket, now);
-        if back {
+        let is_in_window = bucket.windows_since(&ticket) == 0 && now.boot_ns < self.totals.end_ns;
+        let is_dated = self.is_rolling() && (bucket.may_have_reported(&ticket) || !is_in_window);
+        let is_back = if is_dated && !planted!(self, RefundKeepsItsDate) {
+            self.return_reported(bucket, &ticket, now)
+        } else {
             // The units are available at once. If they may not stay, the next poll returns them.
+            bucket.refund(ticket, now)
+        };
+        if is_back {
             self.denied = None;
         }
-        back
+        is_back
     }
 
     pub fn view(&self, bucket: &Bucket) -> CounterView {
@@ -403,7 +411,7 @@ impl Holder {
             && self.in_flight.is_none()
             && self.unanswered_since_ns.is_none()
             && self.totals.reserved == 0
-            && self.closing.is_none()
+            && self.closing_due_ns().is_none()
     }
 
     /// Whether the node could end its session without losing anything of this counter.
@@ -441,7 +449,8 @@ impl Holder {
     pub fn is_expired(&self, heard_ms: u64) -> bool {
         let is_recalled_only = self.totals.end_ns == 0 && planted!(self, RecallForgotten);
         let past = self.totals.window.is_none() || self.totals.end_ms <= heard_ms;
-        (past || is_recalled_only) && self.is_quiet() && (!self.is_rolling() || self.is_closed())
+        let is_done = self.next_window_ns().is_none() && (!self.is_rolling() || self.is_closed());
+        (past || is_recalled_only) && self.is_quiet() && is_done
     }
 
     #[cfg(feature = "faults")]
@@ -487,7 +496,7 @@ impl Holder {
             .iter()
             .map(|waiter| waiter.until_ns)
             .chain(reserved)
-            .chain(self.closing.as_deref().map(|(_, due_ns)| *due_ns))
+            .chain(self.closing_due_ns())
             .chain(self.return_due_ns(bucket))
             .chain(self.request_due_ns(bucket).map(|(at_ns, _)| at_ns))
             .chain(self.balance_due_ns(bucket))
@@ -565,7 +574,7 @@ impl Holder {
             let admitted = waiter.amount <= left && !is_blocked;
             if admitted {
                 left -= waiter.amount;
-                ready.push_back((waiter.call, Ok(bucket.mint(waiter.amount))));
+                ready.push_back((waiter.call, Ok(bucket.mint(waiter.amount).taken_at(now))));
             }
             is_blocked |= !admitted && reserves && waiter.refused.is_none();
             !admitted

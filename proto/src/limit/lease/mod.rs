@@ -21,11 +21,12 @@
 //! `granted_total`, which the node learns for all counters of a limit at once.
 //!
 //! Work for which no call waits is due at ticks that all holders of a node share, so that the
-//! driver can send it in one message.
+//! [`Outbox`] can send it in one message.
 
 mod allowances;
 mod denied;
 mod holder;
+mod outbox;
 mod round_trip;
 mod size;
 #[cfg(test)]
@@ -34,6 +35,7 @@ mod tests;
 pub use super::ledger::{Balance, LeaseRequest, LeaseReturn, SpentReport};
 pub use allowances::{Allowance, AllowanceRequest, Allowances};
 pub use holder::Holder;
+pub use outbox::{Message, Outbox};
 pub use round_trip::RoundTrip;
 
 use super::{
@@ -146,6 +148,9 @@ pub enum Effect {
     /// Send this to the ledger for this session, and call [`Holder::balance_recorded`] once it says
     /// so.
     SendBalance(NodeSession, Balance),
+    /// A balance with refunds under a rolling limit, and when the earliest of their calls was
+    /// charged, boot clock. It is sent and recorded as any other.
+    SendRefund(NodeSession, Balance, u64),
     Admit(WaitingCall, Ticket),
     Deny(WaitingCall, QuotaDenial),
 }

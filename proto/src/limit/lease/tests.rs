@@ -134,7 +134,7 @@ impl Node {
         (balance.returned_total, balance.spent_total)
     }
 
-    /// A first lease of `granted` for a call of 1, at 0 ms.
+    /// A first lease of `granted` for a call of 1, at 0 ms, which is not renewed.
     fn leased(granted: u128) -> Self {
         Self::new().with_lease(granted)
     }
@@ -144,6 +144,7 @@ impl Node {
         let request = self.next_request(0);
         self.receive(&request, Ok(status(granted, 0, 100)), 2);
         drop(self.admitted(2));
+        self.holder.forgo_renewal();
         self
     }
 
@@ -667,4 +668,41 @@ fn an_allowance_that_was_granted_and_released_after_a_refusal_is_not_spent() {
     node.receive(&request, Ok(status(4, 3, 99)), 12);
     assert_eq!(node.admitted(12).amount(), 1);
     assert_eq!(node.bucket.remaining(), 0);
+}
+
+/// When a holder with a lease of this many units for one call asks for the next window.
+fn renewal_ms(granted: u128, key: u128, counters: usize) -> Option<u64> {
+    let mut node = Node::of(Subject {
+        key: CounterKey(key),
+        ..SUBJECT
+    });
+    node.holder.set_counters(counters);
+    node.wait(1, 0);
+    let request = node.next_request(0);
+    node.receive(&request, Ok(status(granted, 0, 50)), 2);
+    let is_request = |effect| matches!(effect, Some(Effect::SendRequest(_)));
+    (2..12_000).find(|ms| is_request(node.poll(*ms)))
+}
+
+#[test]
+fn a_lease_is_renewed_when_its_window_ends_unless_it_was_for_one_stray_call() {
+    assert!((9_000..9_050).contains(&renewal_ms(4, 255, 1).unwrap()));
+    assert_eq!(renewal_ms(1, 255, 1), None);
+}
+
+#[test]
+fn the_renewals_of_many_counters_are_spread_over_a_sixtieth_of_the_window() {
+    let [first, last] = [0, 255].map(|key| renewal_ms(4, key, 100_000).unwrap());
+    assert!((150..=175).contains(&(last - first)), "{first} {last}");
+}
+
+#[test]
+fn a_refusal_that_has_expired_denies_none_of_several_parallel_calls() {
+    let mut node = Node::new();
+    node.wait(1, 0);
+    node.refuse(0, 0);
+    assert_eq!(node.denied(2), LIMIT);
+    assert!(matches!(node.wait(1, 3_000), Wait::Pending(_)));
+    node.next_request(3_000);
+    assert!(matches!(node.wait(1, 3_001), Wait::Pending(_)));
 }

@@ -31,6 +31,10 @@ pub(super) struct Tally {
     pub(super) lost: u64,
     /// How many other live sessions have units.
     pub(super) others: u64,
+    /// How many of them have only an allowance that they are not known to have drawn on, and the
+    /// part of `held` that these are.
+    pub(super) unused_allowances: u64,
+    pub(super) unused_units: u64,
 }
 
 impl Ledger {
@@ -103,12 +107,17 @@ impl<'a> Deductions<'a> {
             lost: forgotten,
             ..Tally::default()
         };
-        for row in self.rows(counter, end_ms) {
+        let stored = counter.rows().count();
+        for (place, row) in self.rows(counter, end_ms).enumerate() {
             let lost = row.lost.saturating_add(row.lost_with(self.nodes));
             tally.lost = tally.lost.saturating_add(lost);
             if Some(row.node) != requester && row.out > 0 && self.nodes.is_live(row.session) {
                 tally.others += 1;
                 tally.held = tally.held.saturating_add(row.out.saturating_sub(row.spent));
+                if place >= stored {
+                    tally.unused_allowances += 1;
+                    tally.unused_units += row.out;
+                }
             }
         }
         tally

@@ -2,8 +2,8 @@
 
 use super::{
     ALLOWANCE_RULES, Balance, Group, LeaseBatch, LeaseBatchReply, LeaseOutcome, LeaseRequest,
-    LeaseReturn, LeaseStatus, Ledger, NodeSession, ROLLING_RULES, Refusal, SWEPT_PER_COUNTER,
-    SpentReport, USED_UP,
+    LeaseReturn, LeaseStatus, Ledger, NodeSession, ROLLING_RULES, Refund, Refusal,
+    SWEPT_PER_COUNTER, SpentReport, USED_UP,
     counter::{Counter, HolderTotals},
     deductions::Tally,
     nodes::SessionState,
@@ -37,6 +37,8 @@ struct OpenRow {
     carried_generation: u64,
     /// The row says something that the counter does not store yet.
     is_changed: bool,
+    /// See [`Refund::charged_ms`].
+    charged_ms: Option<u64>,
 }
 
 impl OpenRow {
@@ -72,7 +74,9 @@ impl Ledger {
         self.nodes.check_session(session)?;
         let mut reply = LeaseBatchReply::default();
         for balance in &batch.balances {
-            reply.recorded.push(self.record(session, balance).is_ok());
+            reply
+                .recorded
+                .push(self.record(session, balance, None).is_ok());
         }
         for order in &batch.orders {
             let outcome = self.grant(session, &order.request, Some(order.spent_total));
@@ -86,6 +90,14 @@ impl Ledger {
         // A forged total has ended the session.
         self.nodes.check_session(session)?;
         Ok(reply)
+    }
+
+    /// Records balances with refunds. The batch that follows tells the node whether that has worked.
+    pub fn refund(&mut self, session: NodeSession, refunds: &[Refund]) -> Result<(), Refusal> {
+        for refund in refunds {
+            let _ = self.record(session, &refund.balance, Some(refund.charged_ms));
+        }
+        self.nodes.check_session(session).map(drop)
     }
 
     /// Answers the request of a node that reports what it has spent apart from it.
@@ -110,9 +122,15 @@ impl Ledger {
             .ok_or(Refusal::Undefined)?;
         let slot = self.nodes.node(node).map(|node| node.slot);
         let max = slot.map_or(limit.active_max, |slot| limit.max_for(slot));
+        let window = limit.window.id(self.now_ms);
+        // A request for the next window has what was spent in the last one.
+        let is_recent = (window.saturating_sub(1)..=window).contains(&request.window_hint);
+        let recent = spent_total.filter(|_| is_recent).unwrap_or(0);
+        let ahead_likely = self.ahead_likely(limit, max, recent, request.min);
         let ahead_max = limit.window.ahead_max(max);
         let limit_generation = limit.generation;
         let span_ms = limit.window.span_ms();
+        let is_next_used_up = limit.counts_as_used_up(window.saturating_add(1), self.used_up_ms);
         let mut open = self.open_row(
             session,
             node,
@@ -120,7 +138,7 @@ impl Ledger {
             request.key,
             self.places(request.key),
         )?;
-        if open.window != limit.window.id(self.now_ms) {
+        if open.window != window {
             return Err(Refusal::Conflict);
         }
 
@@ -152,7 +170,8 @@ impl Ledger {
             };
             let spent = if request.waiting { needed } else { spent };
             let ahead = open.row.out.saturating_add(min).saturating_sub(spent);
-            let room = ahead_max.saturating_sub(lost).saturating_sub(ahead);
+            let room = ahead_max.saturating_sub(lost).min(ahead_likely);
+            let room = room.saturating_sub(ahead);
             let is_whole = want.is_multiple_of(MICRO) && min.is_multiple_of(MICRO);
             let room = if is_whole { room - room % MICRO } else { room };
             want = want.min(min.saturating_add(room));
@@ -165,18 +184,8 @@ impl Ledger {
         if planted!(self, UncappedGrant) {
             available = available.max(request.want).max(request.min);
         }
-        let sharers = open.tally.others.saturating_add(1);
-        let mut share = want.min(if span_ms.is_some() {
-            // The carry leaves little available at any time. Halving that for each node would make
-            // leases so small that calls wait, so all nodes are filled up to an equal part.
-            let own = open.row.out.saturating_sub(open.row.spent);
-            let unspent = available
-                .saturating_add(open.tally.held)
-                .saturating_add(own);
-            (unspent / sharers).saturating_sub(own)
-        } else {
-            available / sharers.saturating_mul(2)
-        });
+        let own = open.row.out.saturating_sub(open.row.spent);
+        let mut share = want.min(self.part(open.tally, available, own, span_ms.is_some()));
         if self.rules >= 3 && want.is_multiple_of(MICRO) && min.is_multiple_of(MICRO) {
             // Where fractions can be counted but none is wanted, a fraction of a lease could not be spent.
             share = share.div_ceil(MICRO).saturating_mul(MICRO);
@@ -209,6 +218,9 @@ impl Ledger {
                 missing,
             );
             end_ms = room_ms.unwrap_or(end_ms.saturating_add(span_ms));
+        } else if available < min && is_next_used_up {
+            // After a recovery, a rolling limit stays closed for the window that follows.
+            end_ms = end_ms.saturating_add(span_ms.unwrap_or(0));
         }
         let status = LeaseStatus {
             window: open.window,
@@ -236,7 +248,12 @@ impl Ledger {
     }
 
     /// Records a balance. An error means that the node must send it again.
-    fn record(&mut self, session: NodeSession, balance: &Balance) -> Result<(), Refusal> {
+    fn record(
+        &mut self,
+        session: NodeSession,
+        balance: &Balance,
+        charged_ms: Option<u64>,
+    ) -> Result<(), Refusal> {
         let node = self.nodes.check_session(session)?;
         let mut places = self.places(balance.key);
         if (self.counter_at(places.last)).is_some_and(|last| last.window == balance.window) {
@@ -253,6 +270,7 @@ impl Ledger {
         if is_over || is_unknown {
             return Ok(());
         }
+        open.charged_ms = charged_ms;
         let is_newest = balance.returned_total >= open.row.returned.0;
         self.credit_return(&mut open, balance.returned_total, Some(balance.spent_total))?;
         if is_newest {
@@ -371,6 +389,7 @@ impl Ledger {
             carried_generation: last.map_or(0, |last| last.generation),
             // A reply that contains an allowance lets the node spend it, so it must survive a release.
             is_changed: allowance.is_some(),
+            charged_ms: None,
         })
     }
 
@@ -405,7 +424,9 @@ impl Ledger {
         let now_ms = self.now_ms;
         let write = |counter: &mut Counter| {
             if let Some(dates) = counter.dates_mut() {
-                dates.update(open.before.spent, open.row.spent, now_ms);
+                let refunded = open.before.spent.saturating_sub(open.row.spent);
+                dates.remove(refunded, open.charged_ms, now_ms);
+                dates.add(open.row.spent.saturating_sub(open.before.spent), now_ms);
             }
             counter.used = open.stored;
             counter.generation = open.generation;

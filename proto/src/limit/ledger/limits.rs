@@ -41,6 +41,9 @@ impl NodeSet {
     pub(super) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
+    fn len(&self) -> u64 {
+        self.0.iter().map(|word| u64::from(word.count_ones())).sum()
+    }
     pub(super) fn iter(&self) -> impl Iterator<Item = u16> {
         let slots = 0..self.0.len().saturating_mul(64);
         slots
@@ -344,6 +347,11 @@ impl LedgerLimits {
 }
 
 impl LedgerLimit {
+    /// How many nodes define it.
+    pub(super) fn nodes(&self) -> u64 {
+        self.sources.iter().map(|(_, nodes)| nodes.len()).sum()
+    }
+
     fn new(window: Window) -> Self {
         Self {
             window,

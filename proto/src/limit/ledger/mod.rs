@@ -22,6 +22,7 @@ mod limits;
 mod nodes;
 mod operate;
 mod rolling;
+mod share;
 mod show;
 mod table;
 mod types;
@@ -85,7 +86,7 @@ impl Ledger {
             groups: Table::new(0),
             allowances: Arc::default(),
             counted: BTreeSet::new(),
-            rules: ROLLING_RULES,
+            rules: FLEET_RULES,
             #[cfg(feature = "faults")]
             faults: crate::faults::Faults::default(),
         }

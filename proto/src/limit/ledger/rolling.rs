@@ -64,26 +64,42 @@ impl Dates {
         self.end_ms.saturating_add(self.span_ms)
     }
 
-    /// Notes that a node's spent units have changed from one number to another.
-    pub(super) fn update(&mut self, before: u64, after: u64, now_ms: u64) {
-        // Which units were refunded is not known. Taking the oldest can only make the rest count longer.
-        let mut refunded = before.saturating_sub(after);
-        self.units.retain_mut(|(_, units)| {
-            let part = refunded.min(*units);
-            refunded -= part;
-            *units -= part;
-            *units > 0
-        });
-        if after <= before || now_ms >= self.end_ms {
+    /// Dates units that a node has reported as spent.
+    pub(super) fn add(&mut self, spent: u64, now_ms: u64) {
+        if spent == 0 || now_ms >= self.end_ms {
             return;
         }
         let until_ms = Window::Rolling(self.span_ms).counts_until_ms(now_ms);
         match self.units.last_mut() {
             Some((newest_ms, units)) if *newest_ms >= until_ms => {
-                *units = units.saturating_add(after - before);
+                *units = units.saturating_add(spent);
             }
-            _ => self.units.push((until_ms, after - before)),
+            _ => self.units.push((until_ms, spent)),
         }
+    }
+
+    /// Removes the dates of refunded units: the oldest ones since their calls were charged, or the
+    /// oldest of all if that time is not known. No unit's own date is older, so the rest can only
+    /// count longer.
+    pub(super) fn remove(&mut self, mut refunded: u64, charged_ms: Option<u64>, now_ms: u64) {
+        if refunded == 0 {
+            return;
+        }
+        let window = Window::Rolling(self.span_ms);
+        let from_ms = charged_ms.map_or(0, |ms| window.counts_until_ms(ms));
+        let first = self
+            .units
+            .partition_point(|(until_ms, _)| *until_ms < from_ms);
+        let (older, since) = self.units.split_at_mut(first);
+        // If those dates are too few, the node has withdrawn its report of other units. It reports
+        // them again, and within the window that would give them a second date.
+        let withdrawn = older.iter_mut().rev().filter(|_| now_ms < self.end_ms);
+        for (_, units) in since.iter_mut().chain(withdrawn) {
+            let part = refunded.min(*units);
+            refunded -= part;
+            *units -= part;
+        }
+        self.units.retain(|(_, units)| *units > 0);
     }
 
     pub(super) fn clear(&mut self) {
@@ -247,5 +263,58 @@ impl Deductions<'_> {
         let unreported_ms = Window::Rolling(span_ms).counts_until_ms(self.now_ms);
         let room_ms = self.room_ms(present, last, 1).unwrap_or(unreported_ms);
         Some((Cow::Owned(whole), room_ms))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const WINDOW: Window = Window::Rolling(60_000);
+
+    /// Checks every history of three calls in which one or two are refunded. A call is made in one
+    /// of four seconds, and is reported up to two seconds later.
+    #[test]
+    fn a_refund_makes_no_other_call_leave_the_span_early_and_none_much_later() {
+        let timings = (0..4).flat_map(|made| (0..3).map(move |delay| (made, made + delay)));
+        let timings: Vec<(u64, u64)> = timings.collect();
+        for number in 0..timings.len().pow(3) {
+            let timing = |place: u32| timings[number / timings.len().pow(place) % timings.len()];
+            let mut calls = [0, 1, 2].map(timing);
+            calls.sort_by_key(|(_, reported)| *reported);
+            for refunded in [&[0][..], &[1], &[2], &[0, 1], &[1, 0], &[2, 0], &[1, 2]] {
+                for too_early_s in 0..4 {
+                    check(calls, refunded, too_early_s);
+                }
+            }
+        }
+    }
+
+    fn check(calls: [(u64, u64); 3], refunded: &[usize], too_early_s: u64) {
+        let mut dates = Dates::of(WINDOW, 0).unwrap();
+        for (_, reported_s) in calls {
+            dates.add(1, reported_s * 1_000);
+        }
+        for call in refunded {
+            let charged_ms = calls[*call].0.saturating_sub(too_early_s) * 1_000;
+            dates.remove(1, Some(charged_ms), 10_000);
+        }
+        let kept = (0..3).filter(|call| !refunded.contains(call));
+        let made_by = |s: u64| kept.clone().filter(|call| calls[*call].0 <= s).count() as u64;
+        for second in 0..4 {
+            let gone = |s: u64| dates.gone_by(WINDOW.counts_until_ms(s * 1_000));
+            assert!(gone(second) <= made_by(second), "{calls:?} {refunded:?}");
+            // A call inherits only the date of a refunded one that was made before its own report.
+            let latest_s = second + 2 + (2 + too_early_s) * refunded.len() as u64;
+            assert!(gone(latest_s) >= made_by(second), "{calls:?} {refunded:?}");
+        }
+    }
+
+    #[test]
+    fn a_refund_of_a_unit_without_a_date_leaves_the_dates_of_a_window_that_has_ended() {
+        let mut dates = Dates::of(WINDOW, 0).unwrap();
+        dates.add(2, 1_000);
+        dates.remove(1, Some(59_500), 61_000);
+        assert_eq!(dates.gone_by(62_000), 2);
     }
 }

@@ -102,11 +102,13 @@ pub const ALLOWANCE_RULES: u32 = 7;
 /// The version of the rules since which there are rolling limits, allowances for a window that has
 /// begun, and returns that correct what was reported as spent.
 pub const ROLLING_RULES: u32 = 8;
+/// The version of the rules since which leases follow a node's use of a counter, and there is [`Refund`].
+pub const FLEET_RULES: u32 = 9;
 /// An allowance is granted at most this long before its window begins, milliseconds.
 pub const ALLOWANCE_LEAD_MS_MAX: u64 = 10_000;
 /// Most windows in one command about allowances.
 pub const ALLOWANCES_MAX: usize = 1_024;
-/// Most balances in one [`LeaseBatch`], and most orders.
+/// Most balances in one [`LeaseBatch`], most orders, and most refunds before it.
 pub const LEASE_BATCH_MAX: usize = 256;
 
 /// One window of one limit.
@@ -129,6 +131,15 @@ pub struct Balance {
     pub returned_total: u128,
     /// Units charged in the window so far, less those refunded.
     pub spent_total: u64,
+}
+
+/// A balance that returns refunded units of a rolling limit. It is applied before the [`LeaseBatch`]
+/// that has the same balance, which alone would make the ledger remove the oldest dates.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Refund {
+    pub balance: Balance,
+    /// No call whose refund is new to the ledger was charged before this replicated time.
+    pub charged_ms: u64,
 }
 
 /// A request for quota that also says how much the node has spent in the request's window.

@@ -416,7 +416,7 @@ impl World {
                     self.after(PATIENCE_NS, Event::Late(node, nonce, question));
                     self.send(node, Message::Lease(question));
                 }
-                Some(Effect::SendBalance(session, back)) => {
+                Some(Effect::SendBalance(session, back) | Effect::SendRefund(session, back, _)) => {
                     self.send(node, Message::Balance(session, back));
                     // A faulty holder could send balances for ever.
                     self.audit(node, key)?;

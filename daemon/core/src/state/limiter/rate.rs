@@ -89,10 +89,10 @@ pub(super) fn definition(limit: &Limit) -> Option<Definition> {
     Some(Definition {
         identity: limit.identity,
         window,
-        max: if limit.counts_only {
-            u64::MAX
-        } else {
+        max: if limit.is_bounded_by_ledger() {
             limit.max
+        } else {
+            u64::MAX
         },
     })
 }

@@ -7,7 +7,6 @@ use super::{
     lock,
     metrics::LimiterMetrics,
     outages::Outages,
-    outbox::Outbox,
     rate::{self, Rate},
     timers::Timers,
     work::IN_FLIGHT_CHECK_NS,
@@ -22,7 +21,7 @@ use proto::{
     limit::{
         Charge, CounterKey, Identity, Kind, Limit,
         bucket::Bucket,
-        lease::{Allowances, Holder, REPORT_TICK_NS, WAIT_MAX_NS, next_tick_ns},
+        lease::{Allowances, Holder, Outbox, REPORT_TICK_NS, WAIT_MAX_NS, next_tick_ns},
         ledger::{Definition, NodeSession},
     },
     policy::Code,
@@ -76,8 +75,6 @@ pub(super) struct LimiterState {
     pub(super) defined: Mutex<HashMap<Identity, Arc<Limit>>>,
     pub(super) outbox: Mutex<Outbox>,
     pub(super) rests: Mutex<KnownRests>,
-    /// Messages to the ledger that are in flight.
-    pub(super) tasks: AtomicUsize,
     /// Groups without room for another key: how long this is assumed (boot clock), and the end of their window.
     full: Mutex<HashMap<CounterKey, (u64, u64)>>,
     pub(super) closed: AtomicBool,
@@ -118,7 +115,6 @@ impl LimiterState {
             defined: Mutex::default(),
             outbox: Mutex::default(),
             rests: Mutex::default(),
-            tasks: AtomicUsize::new(0),
             full: Mutex::default(),
             closed: AtomicBool::new(false),
             wait_max_ns: AtomicU64::new(u64::MAX),

@@ -162,7 +162,8 @@ impl LimiterState {
             // The counter may exist only because of a key that the caller invented.
             self.deactivate(&counter, now);
         }
-        if limit.counts_only {
+        let is_reached = short.code == Code::Limit && limit.is_bounded_by_ledger();
+        if limit.counts_only && !is_reached {
             return Ok(None);
         }
         if short.code != Code::Unreachable {

@@ -93,7 +93,7 @@ impl Node {
     /// Waits until no message is in flight.
     async fn settled(&self) {
         let shared = &self.shared;
-        let on_the_way = || shared.tasks.load(Ordering::Acquire) > 0;
+        let on_the_way = || lock(&shared.outbox).in_flight() > 0;
         while on_the_way() {
             tokio::time::sleep(Duration::from_millis(1)).await;
         }

@@ -8,7 +8,7 @@ use super::{
     rate::{Inner, Rate},
     state::LimiterState,
 };
-use cluster::wire::{Push, ROLLING_RULES};
+use cluster::wire::{FLEET_RULES, Push, ROLLING_RULES};
 use proto::{
     limit::{
         lease::{Effect, REPORT_TICK_NS, next_tick_ns},
@@ -119,6 +119,9 @@ impl LimiterState {
     /// put a message into the outbox.
     pub(super) fn pump(&self, counter: &Counter, rate: &Rate, inner: &mut Inner, now: Now) -> bool {
         let mut has_message = false;
+        inner
+            .holder
+            .set_counters(self.counted.load(Ordering::Relaxed));
         while let Some(effect) = inner.holder.poll(&rate.bucket, now) {
             let (call, result) = match effect {
                 Effect::SendRequest(request) => {
@@ -127,7 +130,12 @@ impl LimiterState {
                     continue;
                 }
                 Effect::SendBalance(session, balance) => {
-                    lock(&self.outbox).report(session, balance, counter);
+                    lock(&self.outbox).report(session, balance, None);
+                    has_message = true;
+                    continue;
+                }
+                Effect::SendRefund(session, balance, charged_ns) => {
+                    lock(&self.outbox).report(session, balance, Some(charged_ns));
                     has_message = true;
                     continue;
                 }
@@ -172,14 +180,19 @@ impl LimiterState {
         }
     }
 
-    /// Defines the rolling limits once the cluster's rules have them. Runs until it is dropped.
-    pub(super) async fn follow_rules(&self) {
+    /// Returns once the cluster is known to apply these rules.
+    async fn await_rules(&self, version: u32) {
         // A single node switches to new rules just after its start, and denies until it knows that.
         let mut pause = UPGRADE_PAUSE / 64;
-        while !matches!(self.handle.applies_rules(ROLLING_RULES).await, Ok(true)) {
+        while !matches!(self.handle.applies_rules(version).await, Ok(true)) {
             sleep(pause).await;
             pause = (pause * 2).min(UPGRADE_PAUSE);
         }
+    }
+
+    /// Defines the rolling limits once the cluster's rules have them. Runs until it is dropped.
+    pub(super) async fn follow_rules(&self) {
+        self.await_rules(ROLLING_RULES).await;
         lock(&self.allowances).ask_for_present_windows();
         loop {
             let defining = self.defining.lock().await;
@@ -194,6 +207,8 @@ impl LimiterState {
             }
             break;
         }
+        // The handle sends the times of refunds only once it has heard of these rules.
+        self.await_rules(FLEET_RULES).await;
         std::future::pending().await
     }
 

@@ -1,6 +1,6 @@
 //! What a holder gives back, and what it tells the ledger about that and about what it has spent.
 
-use super::Holder;
+use super::{Holder, LeaseTotals};
 use crate::{
     faulty::planted,
     limit::{
@@ -86,17 +86,15 @@ impl Holder {
 
     /// Whether the ledger has yet to confirm something that the holder has done.
     pub fn owes_balance(&self, bucket: &Bucket) -> bool {
-        let totals = &self.totals;
-        totals.returned > totals.acknowledged
-            || totals.is_unrecorded
-            || self.spent(bucket) > u128::from(totals.reported)
+        self.totals.owes(units(self.spent(bucket)))
     }
 
     /// When the balance is due. A request on its way that contains the same return may make it
-    /// unnecessary.
+    /// unnecessary, unless that is a refund.
     pub(super) fn balance_due_ns(&self, bucket: &Bucket) -> Option<u64> {
-        let is_on_its_way =
-            (self.in_flight).is_some_and(|sent| sent.returned == self.totals.returned);
+        let totals = &self.totals;
+        let is_on_its_way = totals.lowering_from_ns.is_none()
+            && (self.in_flight).is_some_and(|sent| sent.returned == totals.returned);
         let is_due = self.session.is_some() && !is_on_its_way && self.owes_balance(bucket);
         is_due.then_some(self.balance_after_ns)
     }
@@ -112,7 +110,7 @@ impl Holder {
             next_tick_ns(again_ns, self.report_tick_ns())
         };
         self.balance_pause_ns = self.balance_pause_ns.saturating_mul(2).min(RESEND_NS.1);
-        let balance = self.balance(bucket)?;
+        let spent_total = self.claim_spent(bucket);
         if planted!(self, PutBackAfterSend) {
             bucket.top_up(units(
                 self.totals
@@ -120,35 +118,30 @@ impl Holder {
                     .saturating_sub(self.totals.acknowledged),
             ));
         }
-        Some(Effect::SendBalance(self.session?, balance))
+        self.balance_effect(&self.totals, spent_total)
     }
 
-    pub(super) fn balance(&mut self, bucket: &Bucket) -> Option<Balance> {
-        Some(Balance {
+    pub(super) fn balance_effect(&self, totals: &LeaseTotals, spent_total: u64) -> Option<Effect> {
+        let balance = Balance {
             identity: self.subject.identity,
             key: self.subject.key,
-            window: self.totals.window?,
-            returned_total: self.totals.returned,
-            spent_total: self.claim_spent(bucket),
+            window: totals.window?,
+            returned_total: totals.returned,
+            spent_total,
+        };
+        let charged_ns =
+            (totals.lowering_from_ns).filter(|_| !planted!(self, RefundTakesOldestDate));
+        Some(match charged_ns {
+            Some(charged_ns) => Effect::SendRefund(self.session?, balance, charged_ns),
+            None => Effect::SendBalance(self.session?, balance),
         })
     }
 
     /// What was spent, for a message to the ledger.
     pub(super) fn claim_spent(&mut self, bucket: &Bucket) -> u64 {
         let spent = units(self.spent(bucket));
-        bucket.note_report();
-        let totals = &mut self.totals;
-        // With a return, this figure takes the place of the ledger's.
-        if totals.returned > totals.acknowledged {
-            totals.reported = totals.reported.min(spent);
-        }
-        let spent = if totals.is_lowering {
-            totals.reported
-        } else {
-            spent
-        };
-        totals.claimed = totals.claimed.max(spent);
-        spent
+        self.totals.claims = bucket.note_report();
+        self.totals.claim(spent)
     }
 
     /// The ledger has recorded a balance.
@@ -156,8 +149,10 @@ impl Holder {
         if self.session != Some(session) {
             return;
         }
-        self.closing.take_if(|closing| closing.0 == *balance);
-        if self.totals.window == Some(balance.window) {
+        let last = self.last.as_mut().map(|last| &mut last.totals);
+        if let Some(last) = last.filter(|last| last.window == Some(balance.window)) {
+            last.note_recorded(balance.returned_total, balance.spent_total);
+        } else if self.totals.window == Some(balance.window) {
             self.note_recorded(balance.returned_total, balance.spent_total);
         }
     }
@@ -165,15 +160,53 @@ impl Holder {
     /// The ledger has stored the counter with these totals.
     pub(super) fn note_recorded(&mut self, returned_total: u128, spent_total: u64) {
         self.balance_pause_ns = RESEND_NS.0;
-        let totals = &mut self.totals;
-        totals.is_unrecorded = false;
-        totals.acknowledged = (totals.acknowledged.max(returned_total)).min(totals.returned);
-        let spent_total = spent_total.min(units(totals.granted.saturating_sub(totals.returned)));
+        let was_lowering = self.totals.lowering_from_ns.is_some();
+        self.totals.note_recorded(returned_total, spent_total);
+        if was_lowering && self.totals.lowering_from_ns.is_none() {
+            // What was spent meanwhile has had to wait for this.
+            self.balance_after_ns = 0;
+        }
+    }
+}
+
+impl LeaseTotals {
+    /// The units that were granted and not returned.
+    pub(super) fn out(&self) -> u64 {
+        units(self.granted.saturating_sub(self.returned))
+    }
+
+    /// Whether the ledger has yet to confirm something, if this many units are spent.
+    pub(super) fn owes(&self, spent: u64) -> bool {
+        self.returned > self.acknowledged || self.is_unrecorded || spent > self.reported
+    }
+
+    /// What to report if this many units are spent.
+    pub(super) fn claim(&mut self, spent: u64) -> u64 {
+        // With a return, this figure takes the place of the ledger's.
+        if self.returned > self.acknowledged {
+            self.reported = self.reported.min(spent);
+        }
+        let spent = if self.lowering_from_ns.is_some() {
+            self.reported
+        } else {
+            spent
+        };
+        self.claimed = self.claimed.max(spent);
+        spent
+    }
+
+    fn note_recorded(&mut self, returned_total: u128, spent_total: u64) {
+        self.is_unrecorded = false;
+        self.acknowledged = (self.acknowledged.max(returned_total)).min(self.returned);
+        let spent_total = spent_total.min(self.out());
         // A later return may have corrected what was spent.
-        if returned_total == totals.returned {
-            totals.is_lowering = false;
-            totals.reported = totals.reported.max(spent_total);
-            totals.claimed = totals.claimed.max(spent_total);
+        if returned_total == self.returned {
+            self.lowering_from_ns = None;
+            if spent_total > self.reported {
+                self.claims_reported = self.claims;
+            }
+            self.reported = self.reported.max(spent_total);
+            self.claimed = self.claimed.max(spent_total);
         }
     }
 }

@@ -94,7 +94,11 @@ impl Holder {
                 return None;
             }
         }
-        self.totals.has_asked_next |= why == RequestReason::NextWindow;
+        self.totals.is_to_renew &= why != RequestReason::NextWindow;
+        if self.totals.lowering_from_ns.is_some() {
+            // The request contains a refund, so the time of its call must go in the same message.
+            self.balance_after_ns = now.boot_ns;
+        }
         self.requests = self.requests.wrapping_add(1);
         self.unanswered_since_ns.get_or_insert(now.boot_ns);
         self.in_flight = Some(InFlightRequest {

@@ -154,7 +154,9 @@ impl Holder {
             self.totals.forgotten = units(own.saturating_sub(used));
         }
         self.update_generation(status.generation);
+        let is_fresh = status.granted_total > self.totals.granted;
         self.receive(bucket, status.granted_total, now);
+        self.totals.is_to_renew |= is_fresh && bucket.remaining() > 0;
         self.note_recorded(status.returned_total, breakdown.spent_total);
     }
 
@@ -357,6 +359,8 @@ impl Holder {
             // The total may contain an allowance, or a lease whose response was lost.
             let fresh = self.take_fresh(granted_total);
             self.totals.reserved = self.totals.reserved.saturating_add(fresh);
+        } else {
+            self.forgo_renewal();
         }
         self.return_unused(bucket, now);
         self.report_now(now);
@@ -393,7 +397,7 @@ impl Holder {
         self.session = Some(session);
         let window = self.totals.window.unwrap_or_default();
         self.totals = LeaseTotals::default();
-        self.closing = None;
+        self.last = None;
         bucket.install(
             Span {
                 window,

@@ -1,17 +1,25 @@
 //! What a holder does only for a rolling limit. The ledger dates units by the holder's reports, and
 //! carries into the next window whatever the holder has neither reported nor returned.
 
-use super::Holder;
-use crate::limit::{
-    bucket::{Bucket, Ticket},
-    lease::{Effect, MS, REPORT_TICK_NS, RESEND_NS},
+use super::{Holder, LeaseTotals};
+use crate::{
+    faulty::planted,
+    limit::{
+        bucket::{Bucket, Ticket},
+        lease::{Effect, MS, REPORT_TICK_NS, RESEND_NS},
+    },
+    time::Now,
 };
-use crate::time::Now;
 
-/// Unused quota goes back after a window without a call, and after this long at the latest. Leases
-/// of windows up to this length are taken anew for the next one.
-const KEPT_NS: u64 = 60_000 * MS;
 const REPORT_TICK_MIN_NS: u64 = 50 * MS;
+
+/// The window before the present one. Its units still count, so its calls can still be refunded.
+#[derive(Debug)]
+pub(super) struct LastWindow {
+    pub(super) totals: LeaseTotals,
+    /// When its balance is sent if one is owed.
+    after_ns: u64,
+}
 
 impl Holder {
     pub(super) fn is_rolling(&self) -> bool {
@@ -29,64 +37,82 @@ impl Holder {
 
     /// When unused quota goes back: at the end of the lease, or after a pause.
     pub(super) fn kept_until_ns(&self) -> u64 {
-        self.paused_at_ns().min(self.totals.deadline_ns)
+        let ended_ns = self.spread(self.totals.deadline_ns);
+        self.paused_at_ns().min(ended_ns)
     }
 
-    fn paused_at_ns(&self) -> u64 {
-        (self.demand.changed_ns()).saturating_add(self.window_ns().min(KEPT_NS))
-    }
-
-    /// When a counter that is in use asks for a lease of the next window, so that no call has to.
-    pub(super) fn next_window_ns(&self) -> Option<u64> {
-        let totals = &self.totals;
-        if !self.is_rolling()
-            || self.subject.is_read
-            || totals.has_asked_next
-            || self.demand.size() == 0
-        {
-            return None;
+    /// The totals of the window that a ticket has charged, if its units still count.
+    pub(super) fn rolling_totals(
+        &mut self,
+        bucket: &Bucket,
+        ticket: &Ticket,
+    ) -> Option<&mut LeaseTotals> {
+        let present = self.totals.window?;
+        match bucket.windows_since(ticket) {
+            0 => Some(&mut self.totals),
+            1 if ticket.window() + 1 == present && !planted!(self, RefundEndsAtBorder) => {
+                Some(&mut self.last.as_mut()?.totals)
+            }
+            _ => None,
         }
-        // `end_ns` is early by a round trip, and by what two clocks may differ.
-        let margin_ns = self.window_ns() / 500 + 2 * self.round_trip.ns() + 20 * MS;
-        let at_ns = totals.end_ns.saturating_add(margin_ns);
-        let is_wanted = totals.end_ns > 0 && at_ns < self.paused_at_ns();
-        (is_wanted && self.window_ns() <= KEPT_NS).then_some(at_ns)
     }
 
     /// Refunds units that may have been reported. In the bucket they could be spent again under
-    /// their old date, so they are returned, with a report that is lower by as many.
-    pub(super) fn return_reported(&mut self, ticket: &Ticket, now: Now) {
-        let totals = &mut self.totals;
+    /// their old date, so they are returned, with the last confirmed report less these units.
+    pub(super) fn return_reported(&mut self, bucket: &Bucket, ticket: &Ticket, now: Now) -> bool {
+        let charged_ns = if planted!(self, RefundTakesNewestDate) {
+            now.boot_ns
+        } else {
+            ticket.taken_ns()
+        };
+        let Some(totals) = self.rolling_totals(bucket, ticket) else {
+            return false;
+        };
         totals.returned = totals.returned.saturating_add(ticket.amount().into());
-        totals.reported = totals.reported.saturating_sub(ticket.amount());
+        if ticket.may_be_in(totals.claims_reported) {
+            totals.reported = totals.reported.saturating_sub(ticket.amount());
+        }
         totals.claimed = totals.reported;
-        totals.is_lowering = true;
+        let earlier_ns = totals.lowering_from_ns.unwrap_or(u64::MAX);
+        totals.lowering_from_ns = Some(charged_ns.min(earlier_ns));
         self.report_now(now);
+        if let Some(last) = &mut self.last {
+            last.after_ns = 0;
+        }
+        true
     }
 
-    /// Keeps the last balance of a window that the holder is about to leave.
+    /// Keeps the totals of a window that the holder is about to leave.
     pub(super) fn close_window(&mut self, bucket: &Bucket) {
         self.take_back(bucket);
-        let balance = self.owes_balance(bucket).then(|| self.balance(bucket));
-        self.closing = balance.flatten().map(|balance| Box::new((balance, 0)));
+        // The closing balance reports every ticket of the window.
+        self.totals.claims = u64::MAX;
+        let last = LastWindow {
+            totals: self.totals,
+            after_ns: 0,
+        };
+        self.last = (last.totals.granted > 0).then(|| last.into());
     }
 
-    /// That balance, if it is due. It is repeated until the ledger has recorded it.
+    /// When the balance of the last window is due. It is repeated until the ledger has recorded it.
+    pub(super) fn closing_due_ns(&self) -> Option<u64> {
+        let last = self.last.as_deref()?;
+        last.totals.owes(last.totals.out()).then_some(last.after_ns)
+    }
+
     pub(super) fn next_closing(&mut self, now: Now) -> Option<Effect> {
-        let (balance, due_ns) = self.closing.as_deref_mut()?;
-        if now.boot_ns < *due_ns {
+        if now.boot_ns < self.closing_due_ns()? {
             return None;
         }
-        *due_ns = now.boot_ns.saturating_add(RESEND_NS.0);
-        Some(Effect::SendBalance(self.session?, *balance))
+        let last = self.last.as_deref_mut()?;
+        last.after_ns = now.boot_ns.saturating_add(RESEND_NS.0);
+        let spent_total = last.totals.claim(last.totals.out());
+        let totals = last.totals;
+        self.balance_effect(&totals, spent_total)
     }
 
     /// Whether the ledger would carry nothing that the holder has not spent.
     pub(super) fn is_closed(&self) -> bool {
-        let totals = &self.totals;
-        let out = totals.granted.saturating_sub(totals.returned);
-        totals.acknowledged == totals.returned
-            && out <= u128::from(totals.reported)
-            && self.next_window_ns().is_none()
+        !self.totals.owes(self.totals.out())
     }
 }

@@ -448,6 +448,13 @@ impl Model {
         let mut min = request.min.saturating_sub(unseen);
         let needed = seen.saturating_sub(returned) + u128::from(request.min);
         if let Some(spent) = spent_total {
+            // It has at most an allowance's worth ahead, or half of what it has lately spent.
+            let words = self.sessions.values().map(|session| &session.words);
+            let nodes = words.filter(|words| words.contains_key(&request.identity));
+            let is_recent = [window - 1, window].contains(&request.window_hint);
+            let recent = u128::from(if is_recent { spent } else { 0 });
+            let by_use = recent.min((recent + u128::from(request.min)).div_ceil(2));
+            let likely = by_use.max(u128::from(max / 2) / nodes.count().max(1) as u128);
             let counts = is_newest && request.window_hint == window;
             let spent = if counts { spent.into() } else { 0 };
             counter.note_spent(session, spent);
@@ -457,7 +464,8 @@ impl Model {
             let lost: u128 = lost.map(|(_, units)| units).sum();
             let used = if request.waiting { needed } else { spent };
             let ahead = (counter.out(session) + u128::from(min)).saturating_sub(used);
-            let room = u128::from(max / 4).saturating_sub(lost + ahead);
+            let room = u128::from(max / 4).saturating_sub(lost).min(likely);
+            let room = room.saturating_sub(ahead);
             want = want.min(min + room as u64);
             if request.window_hint > window {
                 (want, min) = (0, 0);
@@ -470,11 +478,15 @@ impl Model {
             found.node != mine && found.ended.is_none() && counter.out(**other) > 0
         });
         let held: u128 = others.clone().map(|other| counter.unspent(*other)).sum();
-        let holders = others.count() as u64 + 1;
+        let users = others.filter(|other| !counter.unheard.contains(&self.sessions[other].node));
+        let with_users: u128 = users.clone().map(|user| counter.unspent(*user)).sum();
+        let own = counter.unspent(session);
+        let part = (u128::from(available) + with_users + own).div_ceil(users.count() as u128 + 1);
+        let part = part.saturating_sub(own) as u64;
         let grant = if available < min {
             0
         } else {
-            available.min(min.max(want.min(available / (2 * holders))))
+            available.min(min.max(want.min(part)))
         };
         let is_stored = !is_new || grant > 0 || is_used_up || has_allowance;
         if is_new && is_stored {

@@ -36,26 +36,75 @@ fn back(key: usize, window: u64, returned_total: u128) -> LeaseReturn {
 const NOW: u64 = START_MS / 10_000;
 
 #[test]
-fn a_lease_is_half_of_what_is_left_at_most_and_the_whole_max_is_had_at_last() {
-    let (mut ledger, session) = ledger();
-    let (mut seen, mut grants) = (0, Vec::new());
-    while let Ok(status) = ledger.lease(
-        session,
-        &LeaseRequest {
-            window_hint: NOW,
-            seen_granted: seen,
-            ..request(0, 8, 1)
-        },
-    ) {
-        grants.push(status.granted_total - seen);
-        seen = status.granted_total;
+fn the_whole_max_is_had_at_last_and_earlier_rules_lease_half_of_what_is_left_at_most() {
+    let expected = [
+        (ROLLING_RULES, &[8, 8, 7, 3, 2, 1, 1][..]),
+        (FLEET_RULES, &[8, 8, 8, 6]),
+    ];
+    for (rules, expected) in expected {
+        let (mut ledger, session) = ledger();
+        ledger.set_rules(rules);
+        let (mut seen, mut grants) = (0, Vec::new());
+        while let Ok(status) = ledger.lease(
+            session,
+            &LeaseRequest {
+                window_hint: NOW,
+                seen_granted: seen,
+                ..request(0, 8, 1)
+            },
+        ) {
+            grants.push(status.granted_total - seen);
+            seen = status.granted_total;
+        }
+        assert_eq!(grants, expected);
     }
-    assert_eq!(grants, [8, 8, 7, 3, 2, 1, 1]);
+}
+
+#[test]
+fn in_a_large_fleet_a_stray_call_takes_nothing_ahead_and_further_calls_take_more() {
+    let mut ledger = Ledger::new(Bounds::default());
+    ledger.advance(START_MS);
+    let sessions = (0..16).map(|who| {
+        let session = ledger.open_session(node(who), 1, 0, FLEET_RULES).unwrap();
+        define(&mut ledger, session, 1, &[(0, 30)]);
+        session
+    });
+    let session = sessions.collect::<Vec<_>>()[0];
+    let mut spent = 0;
+    let ahead = [(); 4].map(|()| {
+        let request = LeaseRequest {
+            window_hint: NOW,
+            seen_granted: spent.into(),
+            ..request(0, 8, 1)
+        };
+        let status = order(&mut ledger, session, request, spent).verdict.unwrap();
+        let before = std::mem::replace(&mut spent, status.granted_total as u64);
+        spent - before - 1
+    });
+    assert_eq!(ahead, [0, 1, 2, 4]);
+}
+
+#[test]
+fn a_rolling_limit_that_counts_as_used_up_names_the_end_of_its_last_closed_window() {
+    let (mut ledger, _) = rolling();
+    ledger.set_clock(START_MS + 5_000);
+    let session = ledger.open_session(node(0), 2, 0, FLEET_RULES).unwrap();
+    let limit = Definition {
+        window: Window::Rolling(10_000),
+        ..definition(0, 30)
+    };
+    ledger.define(session, 1, &[limit], true).unwrap();
+    for ms in [5_000, 15_000] {
+        ledger.advance(START_MS + ms);
+        let outcome = order(&mut ledger, session, request(0, 1, 1), 0);
+        assert_eq!(outcome.status().unwrap().end_ms, START_MS + 20_000);
+    }
 }
 
 #[test]
 fn leases_are_whole_where_amounts_are() {
     let (mut ledger, first) = ledger();
+    ledger.set_rules(ROLLING_RULES);
     define(&mut ledger, first, 2, &[(0, 7_000_000)]);
     let second = ledger.open_session(node(1), 1, 0, 1).unwrap();
     let mut granted = |session, want, min| {

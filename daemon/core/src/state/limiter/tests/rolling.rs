@@ -100,3 +100,42 @@ fn a_refund_of_a_reported_call_makes_room_at_once() {
         assert_eq!(admitted(&node, charge(&limit, 1), later(5_000)).await.0, 1);
     });
 }
+
+#[test]
+fn a_refund_takes_the_date_of_its_own_call_also_across_a_border() {
+    for refunded_ms in [55_000, 61_500] {
+        run(async {
+            let limit = rolling(4);
+            let node = node(&[&limit]).await;
+            admit(&node, charge(&limit, 2), START).await.unwrap();
+            node.sweep(later(2_000)).await;
+            let slow = node.reserve(&[charge(&limit, 2)], later(50_000)).await;
+            node.sweep(later(53_000)).await;
+            node.sweep(later(refunded_ms)).await;
+            let charged = slow.unwrap().settle(Outcome::Unsent, || later(refunded_ms));
+            assert_eq!(charged[0].settled, Settled::Refunded);
+            node.sweep(later(refunded_ms)).await;
+            assert_eq!(admitted(&node, charge(&limit, 1), later(64_000)).await.0, 4);
+        });
+    }
+}
+
+#[test]
+fn a_value_of_a_key_takes_no_place_in_a_window_without_its_calls() {
+    run(async {
+        let limit = Arc::new(Limit {
+            has_key: true,
+            ..(*rolling(30)).clone()
+        });
+        let node = node(&[&limit]).await;
+        for (value, ms) in [(1, 50_000), (2, 70_000)] {
+            let keyed = Charge {
+                key: CounterKey(value),
+                keys_max: Some(1),
+                ..charge(&limit, 1)
+            };
+            admit(&node, keyed, later(ms)).await.unwrap();
+            node.sweep(later(ms + 11_000)).await;
+        }
+    });
+}
