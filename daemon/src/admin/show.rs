@@ -54,6 +54,13 @@ pub(super) async fn status(state: &AdminState, stops: Vec<admin::stop::Stop>) ->
     if state.limiter.lacks_rolling_limits() {
         warnings.push("rolling limits deny every call until all voters are upgraded".to_owned());
     }
+    if let Some(percent) = state.metrics.high_wait_percent() {
+        warnings.push(format!(
+            "{percent} % of this node's recent calls have waited for the ledger, because their limits \
+             are too small for every node to hold a part: in a large fleet, let the load balancer \
+             keep each agent at one node (see \"Large fleets\" in the manual's page on limits)"
+        ));
+    }
     let draining = state.draining.load(Relaxed);
     let audit = &state.audit;
     Status {

@@ -54,6 +54,7 @@ impl Gateway {
         self.shared.sweep(now);
         self.connections.sweep();
         self.shared.limiter.sweep(now);
+        self.shared.metrics.count_waits(now.boot_ns);
         allocator::release_unused();
     }
 }

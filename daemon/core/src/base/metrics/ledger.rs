@@ -193,6 +193,10 @@ impl Ledger {
         self.lease_wait.record(nanos(took));
     }
 
+    pub(super) fn waits(&self) -> u64 {
+        self.lease_wait.counts().sum()
+    }
+
     /// Counts a call that waited for room in a limit.
     pub(crate) fn delayed(&self, took: Duration) {
         self.limit_wait.record(nanos(took));

@@ -9,6 +9,7 @@ mod refusals;
 mod server;
 mod table;
 mod tally;
+mod waits;
 
 pub use counts::{Counts, LATENCY_BUCKETS, latency_quantile_us};
 pub use health::{HTTP_ERROR, Health, LastError, SILENT, THROTTLED, reason};
@@ -40,6 +41,7 @@ use std::{
     time::Duration,
 };
 use table::*;
+use waits::{Totals, WaitShare};
 
 /// Servers with series of their own in the life of a process (reloads may bring new names); further ones share one.
 const SERVERS_MAX: usize = 4_096;
@@ -59,6 +61,7 @@ pub struct Metrics {
     operations: Operations,
     spans_dropped: Words<1>,
     ledger: Arc<Ledger>,
+    wait_share: Mutex<WaitShare>,
     audit: OnceLock<Box<dyn Fn() -> AuditStatus + Send + Sync>>,
     has_backup_failed: AtomicBool,
     troubles: Mutex<Vec<Trouble>>,
@@ -119,6 +122,7 @@ impl Metrics {
             operations: Operations::new(),
             spans_dropped: Words::new(&registry, SPANS_DROPPED, vec![], ["reason"]),
             ledger: Arc::new(Ledger::new(&registry)),
+            wait_share: Mutex::default(),
             audit: OnceLock::new(),
             registry,
         });
@@ -129,6 +133,22 @@ impl Metrics {
     /// The handles of the ledger and of what is leased.
     pub fn ledger(&self) -> &Arc<Ledger> {
         &self.ledger
+    }
+
+    /// Keeps [`Metrics::high_wait_percent`] up to date. To be called every few seconds.
+    pub fn count_waits(&self, now_ns: u64) {
+        lock(&self.wait_share).advance(now_ns, || {
+            let servers = self.servers().into_iter();
+            Totals {
+                calls: servers.map(|(_, server)| server.counts().calls).sum(),
+                waits: self.ledger.waits(),
+            }
+        });
+    }
+
+    /// The percentage of recent calls that have waited for the ledger, if it is high.
+    pub fn high_wait_percent(&self) -> Option<u64> {
+        lock(&self.wait_share).high_percent()
     }
 
     /// Shows the audit trail's state among the metrics; it is read whenever they are.
