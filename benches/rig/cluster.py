@@ -1,4 +1,4 @@
-"""Three voters on one machine."""
+"""Three voters on one machine, and lease clients."""
 
 import json
 import subprocess
@@ -13,16 +13,17 @@ FORM_SECONDS_MAX = 30
 class Voters:
     """Three voters: they keep the ledger, let other nodes in, and answer calls as every node does."""
 
-    def __init__(self, rig, on, upstream_port, binary, documents, routes, grants, env=None, **settings):
+    def __init__(self, rig, on, upstream_port, binary, documents, routes, grants, env=None, clients=0, **settings):
         self.rig, self.binary, self.targets = rig, binary, []
         peers = [rig.port() for _ in range(3)]
         self.peers = [f"127.0.0.1:{port}" for port in peers]
         upstream = f"http://127.0.0.1:{upstream_port}"
-        for at, peer in enumerate(self.peers):
-            name, http = f"voter-{at}", rig.port()
-            cluster = {"listen": peer}
+        for at, peer in enumerate([*self.peers, *[None] * clients]):
+            role = "voter" if peer else "client"
+            name, http = f"{role}-{at}", rig.port()
+            cluster = {"listen": peer} if peer else {"role": role}
             if at:
-                cluster["join"] = {"peers": [self.peers[0]], "token": {"file": str(self.token("voter", name))}}
+                cluster["join"] = {"peers": [self.peers[0]], "token": {"file": str(self.token(role, name))}}
             path = configs.tollgate_config(rig, name, upstream, [{"address": f"127.0.0.1:{http}"}],
                                            documents, True, routes, cluster, grants, **settings)
             if not at:
@@ -31,7 +32,7 @@ class Voters:
             server = rig.start(name, [binary, "serve", "--config", path], on, (http,), env)
             self.targets.append(configs.Target(name, [server], http, trail=path.with_name("audit.jsonl")))
             _wait(name, (path.parent / "a.sock").exists)
-        _wait("three voters", self._three)
+        _wait("three voters", lambda: self._members() == len(self.targets))
 
     def token(self, role, name):
         """A file with a one-time token for one node."""
@@ -39,10 +40,10 @@ class Voters:
         self._do(["cluster", "token", "--role", role, "-c", self.first, "-o", path])
         return path
 
-    def _three(self):
+    def _members(self):
         shown = json.loads(self._do(["cluster", "status", "--json", "-c", self.first]))
         members = (shown.get("led") or {}).get("members", [])
-        return sum(not member["learner"] for member in members) == 3
+        return sum(not member["learner"] for member in members)
 
     def _do(self, words):
         done = subprocess.run([str(word) for word in [self.binary, *words]], capture_output=True, text=True, check=False)

@@ -73,7 +73,7 @@ class Fleet:
 
     def tollgates(self, on: set[int], binary: Path, nodes: int, limit: Limit | None,
                   env: dict[str, str] | None = None) -> list[Target]:
-        """Starts one node or three voters, and proves that each enforces its policy."""
+        """Starts one node, or three voters and lease clients, and proves that each enforces its policy."""
         limits = [{"counter": "calls", "scope": "grant", "max": limit.calls,
                    "window": f"{limit.seconds}s"}] if limit else []
         if limit and limit.is_rolling:
@@ -91,7 +91,8 @@ class Fleet:
             started = [configs.tollgate(self.rig, on, port, None, binary, policies=policies,
                                         routes=ROUTES, **settings)]
         else:
-            started = Voters(self.rig, on, port, binary, policies, ROUTES, **settings).targets
+            started = Voters(self.rig, on, port, binary, policies, ROUTES, clients=nodes - 3,
+                             **settings).targets
         # The last grant is no agent, so that these calls spend no agent's quota.
         *_, (_, token) = calls.tokens(self.agents + 1)
         for node in started:
@@ -113,9 +114,10 @@ class Fleet:
         return self.load(nodes, [calls.TOOL], ["--count", str(count), "--workers", "64"],
                          loadtest.COUNTED_SECONDS_MAX)
 
-    def pace(self, nodes: list[Target], seconds: float) -> Outcome:
+    def pace(self, nodes: list[Target], seconds: float, has_affinity: bool = False) -> Outcome:
         """Sends the paced load. In a window of a minute, its pauses last 2 to 6 seconds."""
         shortest = self.window / WINDOW_CALLS
         options = ["--pause", f"{shortest:.3f}s..{3 * shortest:.3f}s",
-                   "--duration", f"{seconds:.3f}s", "--connections", str(CONNECTIONS_MAX)]
+                   "--duration", f"{seconds:.3f}s", "--connections", str(CONNECTIONS_MAX),
+                   "--balance", "sticky" if has_affinity else "round-robin"]
         return self.load(nodes, [calls.TOOL], options, seconds)

@@ -93,6 +93,11 @@ with tempfile.TemporaryDirectory() as name:
     assert full["a, three-minute"]["full_by_redis"] > 0, full
     assert killed["a, three"]["kill_denied"] == 0, killed
 
+    status, parts, failures = run(folder, "sizes", "--nodes", "16", "--paced-window", "6", "--tollgate", f"a={TOLLGATE}")
+    assert (status, failures) == (0, []), failures
+    [sizes] = parts["sizes"]
+    assert sizes["a, 16 nodes, fixed, affinity"]["waits"] < sizes["a, 16 nodes, fixed, in turn"]["waits"], sizes
+
     status, parts, failures = run(folder, "proxies", "command", "wrap", "visits", "agents", "http2", "paced",
                                   "--paced-rows", "one-minute", "--others", "", "--tollgate", folder / "lax")
     assert status == 1 and not any(parts.values()), parts
