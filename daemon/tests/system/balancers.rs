@@ -1,6 +1,10 @@
 //! Load balancers as they are shipped, in front of a cluster whose nodes restart in turn: no call is lost, and none is
 //! denied.
 
+mod affinity;
+
+pub use affinity::enable_affinity;
+
 use proto::time::rfc3339;
 use serde_json::{Value, json};
 use socket2::{Domain, Socket, Type};
@@ -167,7 +171,8 @@ fn require(name: &str) {
     assert!(server(name).arg("-v").output().is_ok(), "{name} is missing");
 }
 
-fn open_balancers(world: &mut World) -> [(&'static str, SocketAddr); 2] {
+pub fn open_balancers(world: &mut World) -> [(&'static str, SocketAddr); 2] {
+    BALANCERS.iter().for_each(|(name, _)| require(name));
     world.open("haproxy", "haproxy -db -f config/cluster/haproxy.cfg");
     world.open(
         "nginx",
@@ -187,14 +192,8 @@ fn connect_from(last: u8, balancer: SocketAddr) -> BufReader<TcpStream> {
 }
 
 /// Restarts each node in turn, so many times, while clients call a tool with these limits through both balancers.
-fn restart_in_turn(rounds: usize, limits: &Value) {
-    for (name, _) in BALANCERS {
-        require(name);
-    }
-    let (mut world, old) = (
-        World::new(),
-        support::calls::only(test_server::Eras::Legacy),
-    );
+fn restart_in_turn(mut world: World, rounds: usize, limits: &Value) {
+    let old = support::calls::only(test_server::Eras::Legacy);
     let policy =
         json!({ "version": "1", "default": "deny", "tools": { "slow": { "limits": limits } } });
     fs::write(
@@ -270,7 +269,15 @@ fn restart_in_turn(rounds: usize, limits: &Value) {
 #[test]
 fn no_call_is_lost_while_the_nodes_behind_haproxy_and_nginx_restart_in_turn() {
     // Without a limit: while other tests use all processors, the first quota of a node may come too late.
-    restart_in_turn(1, &json!([]));
+    restart_in_turn(World::new(), 1, &json!([]));
+}
+
+#[test]
+#[ignore = "run by .ci/long balancers"]
+fn no_call_is_lost_with_affinity_while_the_nodes_restart_in_turn() {
+    let world = World::new();
+    enable_affinity(&world);
+    restart_in_turn(world, 1, &json!([]));
 }
 
 #[test]
@@ -278,14 +285,11 @@ fn no_call_is_lost_while_the_nodes_behind_haproxy_and_nginx_restart_in_turn() {
 fn no_call_is_lost_in_ten_rounds_of_restarts() {
     let never_reached =
         json!({ "counter": "calls", "window": "week", "max": 10_000_000, "scope": "grant" });
-    restart_in_turn(10, &json!([never_reached]));
+    restart_in_turn(World::new(), 10, &json!([never_reached]));
 }
 
 #[test]
 fn the_shipped_balancers_name_the_client_whatever_address_it_claims() {
-    for (name, _) in BALANCERS {
-        require(name);
-    }
     let gate = Gate::start("listeners:\n- address: 127.0.0.1:0\n  trusted_proxies: [127.0.0.1]\n");
     let mut world = World::new();
     for file in ["haproxy.cfg", "nginx.conf"] {
