@@ -2,9 +2,21 @@
 
 use rustix::process::Signal;
 use serde_json::{Value, json};
-use std::time::Duration;
-use support::{calls::config, operator::done, *};
-use test_server::Running;
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering::Relaxed},
+    },
+    time::Duration,
+};
+use support::{
+    calls::{Open, config, only},
+    nodes::{at, voter_and_two_clients},
+    operator::done,
+    scripted::{Scripted, reply},
+    *,
+};
+use test_server::{Eras, Running};
 
 /// A gateway whose servers `s` and `t` have this limit on `echo` and on `slow`, and two grants.
 fn gate_with(limit: &Value) -> (Gate, Running, [Token; 2]) {
@@ -149,6 +161,85 @@ fn a_reset_ends_a_wait() {
     pause(Duration::from_secs(3));
     assert_eq!(server.recorder().count("echo"), 2);
     assert_eq!(waiting.reply().denial(), None);
+}
+
+#[test]
+fn a_person_is_asked_only_if_every_limit_has_room_within_the_wait() {
+    let _simulation = Simulation::start();
+    let limit = |window| json!({ "counter": window, "window": window, "max": 1, "rolling": true, "wait": "50s" });
+    for (limits, expected) in [
+        (json!([limit("20s")]), "approval"),
+        (json!([limit("day")]), "limit"),
+        (json!([limit("20s"), limit("day")]), "limit"),
+    ] {
+        let server = upstream();
+        let token = new_token();
+        let large = json!({ "path": "args.large", "op": "exists", "value": true });
+        let echo = json!({ "approve": [{ "conditions": [large] }], "limits": limits });
+        let servers = json!({ "s": { "url": server.url() } });
+        let files = config(&servers, &json!({ "echo": echo }), &[&token]);
+        let gate = Gate::start(&(files + "approvals: { hold: 0s }\n"));
+        let call = |arguments| gate.client("s", &token).call("echo", arguments).denial();
+        assert_eq!(call(json!({})), None);
+        let denial = call(json!({ "large": true }));
+        assert_eq!(denial.as_deref(), Some(expected), "{limits}");
+    }
+}
+
+#[test]
+fn a_decider_is_asked_before_a_wait_and_after_it_and_its_last_answer_counts() {
+    for is_allowed_after in [true, false] {
+        let _simulation = Simulation::start();
+        let server = upstream();
+        let token = new_token();
+        let questions = Arc::new(AtomicUsize::new(0));
+        let asked = questions.clone();
+        let decider = Scripted::start(move |_, _, stream| {
+            let is_allowed = asked.fetch_add(1, Relaxed) < 2 || is_allowed_after;
+            let answer = json!({ "decision": is_allowed }).to_string();
+            reply(stream, "200 OK", "application/json", &answer);
+        });
+        let echo = json!({ "authorize": ["d"], "limits": [rolling(1, "20s", Some("30s"))] });
+        let servers = json!({ "s": { "url": server.url() } });
+        let files = config(&servers, &json!({ "echo": echo }), &[&token]);
+        let url = format!("http://{}", decider.address);
+        let gate = Gate::start(&format!("{files}deciders: {{ d: {{ url: '{url}' }} }}\n"));
+        let client = gate.client("s", &token);
+        assert_eq!(client.call("echo", json!({})).denial(), None);
+        let waiting = client.begin_call("echo", json!({}));
+        pause(Duration::from_secs(15));
+        assert_eq!(questions.load(Relaxed), 2);
+        let denial = skipping(|| waiting.reply().denial());
+        assert_eq!(denial.as_deref(), (!is_allowed_after).then_some("decider"));
+        assert_eq!(questions.load(Relaxed), 3);
+    }
+}
+
+#[test]
+fn a_waiting_call_does_not_run_after_its_session_was_deleted_through_another_node() {
+    // At a Modern server's own endpoint, a session has nothing to delete.
+    for (eras, endpoint, tool) in [
+        (Eras::Modern, "", "s_echo"),
+        (Eras::Legacy, "", "s_echo"),
+        (Eras::Legacy, "s", "echo"),
+    ] {
+        let _simulation = Simulation::start();
+        let server = only(eras);
+        let token = new_token();
+        let tools = json!({ "echo": { "limits": [rolling(1, "20s", Some("50s"))] } });
+        let servers = json!({ "s": { "url": server.url() } });
+        let nodes = voter_and_two_clients(&config(&servers, &tools, &[&token]));
+        let mut client = nodes[1].gate().client(endpoint, &token);
+        assert_eq!(client.initialize("2025-11-25").status, 200);
+        assert_eq!(client.legacy_call(tool, json!({})).denial(), None);
+        let _waiting = Open::call(&client, tool, json!({}));
+        pause(Duration::from_secs(2));
+        let deleted = at(&nodes[2], &client).request("DELETE", &[], b"");
+        assert_eq!(deleted.status, 204);
+        pause(Duration::from_secs(25));
+        let executed = server.recorder().executed().len();
+        assert_eq!(executed, 1, "{eras:?} at /mcp/{endpoint}");
+    }
 }
 
 #[test]

@@ -113,6 +113,7 @@ pub async fn learn(
                 (name, question.clone(), answered.ok())
             };
             facts.answers = join_all(names.into_iter().map(ask)).await;
+            facts.are_answers_old = false;
         }
     }
     context.facts = Some(facts);

@@ -86,8 +86,11 @@ impl Waiter {
         };
         let waited = clock::since(since);
         recorder.notes().waited_us = u64::try_from(waited.as_micros()).ok();
-        // Marks, pins and the answers of deciders may have changed during the wait.
+        // Marks and pins may have changed during the wait. Deciders are asked again once there is room.
+        let answers = context.facts.take().unwrap_or_default().answers;
         let facts = Facts {
+            answers,
+            are_answers_old: true,
             waited: Some(waited),
             ..Facts::default()
         };

@@ -225,16 +225,25 @@ impl<'a> Checks<'a> {
             Some(index) => Err(ReserveError::behind(index)),
             None => limiter.reserve(charges, self.context.now).await,
         };
-        let refused = match reserved {
-            Ok(reservation) => {
+        let reserved = match (reserved, self.renewal_of_answers()) {
+            (Ok(reservation), None) => {
                 recorder.hold(reservation);
                 return Ok(Checked::Admitted(admission));
             }
-            Err(refused) => refused,
+            (Ok(reservation), Some(fact)) => {
+                // The call keeps its turn while it asks, but no quota.
+                reservation.settle(Outcome::Unsent, clock::now);
+                Ok(fact)
+            }
+            (Err(refused), _) => Err(refused),
         };
         if let Some(earlier) = earlier {
             self.claims().note_question(earlier);
         }
+        let refused = match reserved {
+            Ok(fact) => return Ok(Checked::Waits(MissingFact::Fact(fact))),
+            Err(refused) => refused,
+        };
         if let Some((charge, awaited)) = self.awaited(&refused, charges, behind.is_some()) {
             let room = Room {
                 key: charge.key,
@@ -250,6 +259,14 @@ impl<'a> Checks<'a> {
             recorder.rule_message(denial);
             denied(denial, recorder)
         }))
+    }
+
+    /// The question to repeat, if deciders have answered it before the call waited for limits.
+    fn renewal_of_answers(&self) -> Option<Box<NeededFact>> {
+        let facts = self.context.facts.as_ref()?;
+        let (_, question, _) = facts.answers.first().filter(|_| facts.are_answers_old)?;
+        let names = facts.answers.iter().map(|(name, ..)| name.clone());
+        Some(NeededFact::Answers(names.collect(), question.clone()).into())
     }
 
     fn waited(&self) -> Option<Duration> {
@@ -355,32 +372,32 @@ impl<'a> Checks<'a> {
     /// The denial by a limit that has no room for a held call. A node learns that only by being refused, so the quota is taken
     /// and given back at once. Limits with a `key` are left out: taking one would use up a place among its values.
     async fn used_up<'h>(&self, hold: &Hold<'h>, policy: &'h Policy) -> Option<Denial<'h>> {
-        let charges: Vec<_> = (hold.charges.iter())
+        let mut charges: Vec<_> = (hold.charges.iter())
             .filter(|charge| {
                 let limit = charge.limit;
-                !counts_in_flight(charge)
-                    && !limit.counts_only
-                    && !limit.has_key
-                    && limit.wait_ms == 0
+                !counts_in_flight(charge) && !limit.counts_only && !limit.has_key
             })
             .cloned()
             .collect();
-        match self
-            .shared
-            .limiter
-            .reserve(&charges, self.context.now)
-            .await
-        {
-            Ok(reservation) => {
-                reservation.settle(Outcome::Unsent, clock::now);
-                None
+        loop {
+            let limiter = &self.shared.limiter;
+            let refused = match limiter.reserve(&charges, self.context.now).await {
+                Ok(reservation) => {
+                    reservation.settle(Outcome::Unsent, clock::now);
+                    return None;
+                }
+                Err(refused) => refused,
+            };
+            let limit = charges
+                .get(refused.index)
+                .filter(|_| refused.code == Code::Limit)?
+                .limit;
+            let pause = refused.retry_after_ms.map(Duration::from_millis);
+            if limit.wait_ms == 0 || pause.is_none_or(|pause| pause > longest_wait(&hold.charges)) {
+                return Some(limit_denial(&refused, limit, policy));
             }
-            Err(refused) => {
-                let charge = charges
-                    .get(refused.index)
-                    .filter(|_| refused.code == Code::Limit)?;
-                Some(limit_denial(&refused, charge.limit, policy))
-            }
+            // The call can wait for this limit, but perhaps not for a later one.
+            charges.remove(refused.index);
         }
     }
 

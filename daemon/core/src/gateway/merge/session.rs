@@ -372,6 +372,11 @@ async fn end_here(members: &Members<'_>, notice: Option<&Envelope<'_>>) {
     let Some(session) = &members.client.session else {
         return;
     };
+    if !is_first {
+        // A call that still waits on this node must not be sent either.
+        let cancellations = &members.worker.shared.sessions.cancellations;
+        cancellations.note(session.key, None, members.context.began_ns);
+    }
     let ending = members.bindings().filter_map(|binding| {
         let session = session.clone();
         let worker = members.worker.clone();

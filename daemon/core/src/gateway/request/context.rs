@@ -88,6 +88,8 @@ pub struct Facts {
     pub has_awaited_stream: bool,
     /// Each decider with its question, and its answer if it gave one.
     pub answers: Vec<(String, Bytes, Option<Answer>)>,
+    /// The answers are from before a wait for limits. They let the call look for room, but not run.
+    pub are_answers_old: bool,
     /// For how long it has waited for limits, if it is the first of a line now.
     pub waited: Option<Duration>,
 }
@@ -107,6 +109,7 @@ impl Facts {
         has_awaited_list: false,
         has_awaited_stream: false,
         answers: Vec::new(),
+        are_answers_old: false,
         waited: None,
     };
 }
