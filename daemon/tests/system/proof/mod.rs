@@ -1,5 +1,6 @@
 //! The guarantee, on real processes in network namespaces: executed − refunded ≤ max, exactly, whatever is done to them.
 
+mod balanced;
 mod drive;
 mod exact;
 mod fleet;
