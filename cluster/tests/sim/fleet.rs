@@ -130,7 +130,10 @@ impl World {
         if self.leading_host() == Some(host) {
             self.counted_commands += commands;
         }
-        plan.command_ns * commands
+        // What is still to be written when the voters recover takes no longer than usual.
+        let begins_ns = self.true_ns.max(self.hosts[host].disk.busy_until_ns);
+        let slow_ns = (self.counted_from_ns + plan.counted_ns).saturating_sub(begins_ns);
+        slow_ns.min(plan.command_ns * commands)
     }
 
     pub fn fleet_refused(&mut self, index: usize, denial: Option<QuotaDenial>) {
@@ -194,7 +197,7 @@ fn a_slow_leader_gets_no_more_work_for_each_call_and_the_fleet_recovers_with_it(
             ..FleetPlan::of(24)
         };
         let (_, usual) = healthy.run();
-        for command_ns in [20 * MS, 50 * MS] {
+        for command_ns in [20 * MS, 50 * MS, 200 * MS] {
             let (_, commands) = FleetPlan {
                 command_ns,
                 ..healthy
@@ -202,7 +205,8 @@ fn a_slow_leader_gets_no_more_work_for_each_call_and_the_fleet_recovers_with_it(
             .run();
             let row = format!("{commands:.2} commands for each call, not {usual:.2}: {command_ns}");
             println!("{row}");
-            if commands > usual {
+            // The two runs have different calls, which alone changes the figure by a few percent.
+            if commands > 1.05 * usual {
                 flooded.push(row);
             }
         }

@@ -31,6 +31,8 @@ pub struct Outbox {
     in_flight_ns: Vec<u64>,
     last: LastMessage,
     heard: HeardTime,
+    /// When the latest call was charged that has been refunded, boot clock.
+    refunded_call_ns: u64,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -92,6 +94,7 @@ impl Outbox {
             balance,
             charged_ns,
         };
+        self.refunded_call_ns = self.refunded_call_ns.max(charged_ns.unwrap_or(0));
         self.balances.insert((balance.key, balance.window), pending);
     }
 
@@ -125,6 +128,10 @@ impl Outbox {
         let LastMessage::Answered { took_ns } = self.last else {
             return 1;
         };
+        if self.refunded_call_ns > self.heard.received_ns {
+            // Only a response that follows the call tells the ledger's time of its charge.
+            return 1;
+        }
         let oldest_ns = self.in_flight_ns.first().copied().unwrap_or(now.boot_ns);
         let takes_ns = took_ns.max(now.boot_ns.saturating_sub(oldest_ns));
         let is_slow = takes_ns > SLOW_NS.saturating_add(round_trip.ns());

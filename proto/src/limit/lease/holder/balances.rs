@@ -109,6 +109,11 @@ impl Holder {
         } else {
             next_tick_ns(again_ns, self.report_tick_ns())
         };
+        if self.is_rolling() && self.balance_pause_ns == RESEND_NS.0 {
+            // What is spent before the ledger answers must not miss its tick, or it would count longer.
+            let tick_ns = next_tick_ns(now.boot_ns, self.report_tick_ns());
+            self.balance_after_ns = self.balance_after_ns.min(tick_ns);
+        }
         self.balance_pause_ns = self.balance_pause_ns.saturating_mul(2).min(RESEND_NS.1);
         let spent_total = self.claim_spent(bucket);
         if planted!(self, PutBackAfterSend) {
