@@ -6,6 +6,7 @@ use crate::base::tasks::spawn;
 use cluster::wire::LogPosition;
 use proto::{
     limit::{
+        Kind,
         lease::{Balance, LeaseResponse, Message, PendingRequest},
         ledger::LeaseBatchReply,
     },
@@ -117,16 +118,19 @@ impl Exchange {
         let Some(counter) = shared.active_counter(balance.key) else {
             return;
         };
-        shared.update(&counter, now, |holder, _| {
-            // Once its units no longer count, a balance is needless even if its limit is unknown.
-            let window = holder.subject().window;
-            let end_ms = window.bounds_ms(balance.window).1;
-            if is_recorded || end_ms + window.span_ms().unwrap_or(0) <= at.now_ms {
-                holder.balance_recorded(self.message.session, balance);
-            }
-        });
-        // Most counters have nothing more to do, and need no visit at the next tick.
-        shared.deactivate(&counter, now);
+        let (Some(rate), Kind::Rate(window)) = (counter.as_rate(), counter.limit.kind) else {
+            return;
+        };
+        // Once its units no longer count, a balance is needless even if its limit is unknown.
+        let end_ms = || window.bounds_ms(balance.window).1 + window.span_ms().unwrap_or(0);
+        if !is_recorded && at.now_ms < end_ms() {
+            return;
+        }
+        (rate.lock().holder).balance_recorded(self.message.session, balance);
+        // Most counters have nothing more to do, and need neither a poll nor a timer.
+        if !shared.deactivate(&counter, now) {
+            shared.update(&counter, now, |_, _| {});
+        }
     }
 }
 

@@ -6,7 +6,7 @@ use super::{
     outages::Outage,
     reservation::{HeldCharge, PartialReservation, Reservation, Terms},
     state::LimiterState,
-    waiting::wait_for_quota,
+    waiting::{take_from_allowance, wait_for_quota},
 };
 use crate::base::clock;
 use proto::{
@@ -78,7 +78,9 @@ impl LimiterState {
                 .map(|permit| Some(HeldCharge::Permit(permit)))
                 .map_err(Shortage::Refused),
             (State::Rate(rate), Kind::Rate(_)) => {
-                let Some(ticket) = rate.bucket.try_take(charge.amount, now) else {
+                let ticket = rate.bucket.try_take(charge.amount, now);
+                let from_allowance = || take_from_allowance(self, &counter, rate, charge, now);
+                let Some(ticket) = ticket.or_else(from_allowance) else {
                     return Err(Shortage::Empty(counter));
                 };
                 if rate.bucket.take_low() {

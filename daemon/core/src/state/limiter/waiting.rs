@@ -3,7 +3,7 @@
 use super::{
     counter::{ChargeError, Counter},
     lock,
-    rate::{self, Rate, WaitResult},
+    rate::{self, Inner, Rate, WaitResult},
     state::LimiterState,
 };
 use crate::base::clock;
@@ -95,6 +95,52 @@ pub(super) fn request_ahead(shared: &Arc<LimiterState>, charge: &Charge<'_>, now
     }
 }
 
+/// Takes a charge from the node's allowance. That is how most counters begin, so it is tried before
+/// a wait is set up.
+#[cold]
+pub(super) fn take_from_allowance(
+    shared: &Arc<LimiterState>,
+    counter: &Counter,
+    rate: &Rate,
+    charge: &Charge<'_>,
+    now: Now,
+) -> Option<Ticket> {
+    if !charge.limit.takes_allowances() || shared.closed.load(Ordering::Acquire) {
+        return None;
+    }
+    let mut inner = rate.lock();
+    prepare(shared, counter, rate, &mut inner, charge, now);
+    let ticket = rate.bucket.try_take(charge.amount, now);
+    let has_message = shared.pump(counter, rate, &mut inner, now);
+    drop(inner);
+    if has_message {
+        shared.send_outbox();
+    }
+    ticket
+}
+
+/// Tells a holder what a call says of its counter, and gives it the node's allowance.
+fn prepare(
+    shared: &LimiterState,
+    counter: &Counter,
+    rate: &Rate,
+    inner: &mut Inner,
+    charge: &Charge<'_>,
+    now: Now,
+) {
+    counter.name_after(charge);
+    let Kind::Rate(window) = charge.limit.kind else {
+        return;
+    };
+    let subject = rate::subject(charge, window);
+    inner.holder.set_subject(subject);
+    if charge.limit.takes_allowances()
+        && let Some(allowance) = shared.allowance(&subject, now)
+    {
+        (inner.holder).adopt_allowance(&rate.bucket, &allowance, charge.amount, now);
+    }
+}
+
 enum NotAdmitted {
     Denied(QuotaDenial),
     Waits(Waiting),
@@ -110,18 +156,9 @@ fn begin(
     let left = until.saturating_duration_since(clock::tokio_instant());
     let until_ns = now.boot_ns.saturating_add(left.as_nanos() as u64);
     let round_trip = shared.handle.round_trip();
-    counter.name_after(charge);
     let mut inner = rate.lock();
     inner.holder.set_round_trip(round_trip);
-    if let Kind::Rate(window) = charge.limit.kind {
-        let subject = rate::subject(charge, window);
-        inner.holder.set_subject(subject);
-        if charge.limit.takes_allowances()
-            && let Some(allowance) = shared.allowance(&subject, now)
-        {
-            (inner.holder).adopt_allowance(&rate.bucket, &allowance, charge.amount, now);
-        }
-    }
+    prepare(shared, counter, rate, &mut inner, charge, now);
     let started = match inner
         .holder
         .wait(&rate.bucket, charge.amount, until_ns, now)
