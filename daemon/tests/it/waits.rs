@@ -277,3 +277,116 @@ fn a_condition_counts_from_a_reset() {
         [true, true, true, false]
     );
 }
+
+#[test]
+fn the_manuals_short_window_paces_a_fast_agent_under_a_minutes_limit() {
+    let _simulation = Simulation::start();
+    let server = upstream();
+    let token = new_token();
+    let mut pace = rolling(2, "4s", Some("5s"));
+    pace["counter"] = "pace".into();
+    let tools = json!({ "echo": { "limits": [pace, rolling(30, "minute", Some("5s"))] } });
+    let servers = json!({ "s": { "url": server.url() } });
+    let gate = Gate::start(&config(&servers, &tools, &[&token]));
+    for call in 0..70 {
+        let denial = skipping(|| gate.client("s", &token).call("echo", json!({})).denial());
+        assert_eq!(denial, None, "call {call}");
+    }
+}
+
+#[test]
+fn one_callers_burst_under_a_shared_limit_does_not_get_another_denied() {
+    let _simulation = Simulation::start();
+    let mut limit = rolling(1, "4s", Some("15s"));
+    limit["scope"] = "server".into();
+    let (gate, _server, [burst, quiet]) = gate_with(&limit);
+    let client = gate.client("s", &burst);
+    let calls = [(); 12].map(|()| client.begin_call("echo", json!({})));
+    pause(Duration::from_secs(1));
+    let call = gate.client("s", &quiet).begin_call("echo", json!({}));
+    assert_eq!(skipping(|| call.reply().denial()), None);
+
+    let replies = skipping(|| calls.map(|call| call.reply()));
+    let denied: Vec<_> = replies
+        .iter()
+        .filter(|own| own.denial().is_some())
+        .collect();
+    assert!(denied.len() > 6);
+    for reply in denied {
+        assert!(reply.text().contains("Try again in"), "{}", reply.text());
+    }
+}
+
+#[test]
+fn a_higher_max_in_flight_lets_the_first_waiting_call_run() {
+    let _simulation = Simulation::start();
+    let server = upstream();
+    let token = new_token();
+    let files = |max: u64| {
+        let tools = json!({ "slow": { "limits": [{ "max_in_flight": max, "wait": "50s" }] } });
+        config(&json!({ "s": { "url": server.url() } }), &tools, &[&token])
+    };
+    let gate = Gate::start(&files(1));
+    let client = gate.client("s", &token);
+    let _calls = [(); 2].map(|()| client.begin_call("slow", json!({ "ms": 3_600_000 })));
+    pause(Duration::from_secs(2));
+    assert_eq!(server.recorder().count("slow"), 1);
+    gate.rewrite(&files(2));
+    operator::reload(&gate);
+    pause(Duration::from_secs(3));
+    assert_eq!(server.recorder().count("slow"), 2);
+}
+
+#[test]
+fn shadow_mode_records_the_denials_that_a_rolling_limit_would_make() {
+    let _simulation = Simulation::start();
+    let server = upstream();
+    let token = new_token();
+    let gates = ["enforce", "shadow"].map(|mode| {
+        let tools = json!({ "echo": { "limits": [rolling(3, "20s", None)] } });
+        let keys = json!({ "mode": mode, "tools": tools });
+        let server = json!({ "url": server.url() });
+        Gate::start(&setups::rules::config(&server, keys, &[&token]))
+    });
+    // No call comes within a twentieth of a window after an earlier one has left the span.
+    let pauses_s = [0, 0, 0, 0, 15, 9, 0, 12, 0, 0, 12, 0, 0, 15, 0, 0, 0];
+    for pause_s in pauses_s {
+        pause(Duration::from_secs(pause_s));
+        for gate in &gates {
+            gate.client("s", &token).call("echo", json!({}));
+        }
+    }
+    let [enforced, shadowed] = gates.each_ref().map(|gate| {
+        let lines = gate.audit(pauses_s.len(), |line| line["tool"] == "echo");
+        let is_denied = lines.iter().map(|line| line["code"] == "limit");
+        is_denied.collect::<Vec<_>>()
+    });
+    assert_eq!(enforced, shadowed);
+    let denied = enforced.iter().filter(|is_denied| **is_denied).count();
+    assert!(denied > 3);
+    assert_eq!(server.recorder().count("echo"), 2 * pauses_s.len() - denied);
+}
+
+#[test]
+fn shadow_mode_neither_delays_nor_records_a_call_that_would_wait() {
+    let _simulation = Simulation::start();
+    let server = upstream();
+    let token = new_token();
+    let limited = |window| json!({ "limits": [rolling(1, window, Some("30s"))] });
+    let tools = json!({ "echo": limited("20s"), "list_customers": limited("hour") });
+    let keys = json!({ "mode": "shadow", "tools": tools });
+    let server = json!({ "url": server.url() });
+    let gate = Gate::start(&setups::rules::config(&server, keys, &[&token]));
+    for (tool, expected) in [("echo", "allow"), ("list_customers", "shadow")] {
+        for _ in 0..3 {
+            assert_eq!(
+                gate.client("s", &token).call(tool, json!({})).denial(),
+                None
+            );
+        }
+        for line in &gate.audit(3, |line| line["tool"] == tool)[1..] {
+            assert_eq!(line["decision"], expected);
+            assert!(line["waited_us"].is_null());
+        }
+    }
+}

@@ -127,13 +127,24 @@ pub struct Limit {
     /// The count decides more than whether this limit denies: a condition reads it, or shadow mode
     /// does. Nodes then keep little of it, because others take what they hold for spent.
     pub is_read: bool,
-    /// How long a call may wait for room, milliseconds; 0: it is denied at once.
+    /// How long a call may wait for room, milliseconds; 0: it is denied at once. In shadow mode no call waits.
     pub wait_ms: u64,
 }
 
 impl Limit {
     pub fn is_rolling(&self) -> bool {
         matches!(self.kind, Kind::Rate(Window::Rolling(_)))
+    }
+
+    /// Whether a call waits for room in it.
+    pub fn delays(&self) -> bool {
+        self.wait_ms > 0 && !self.counts_only
+    }
+
+    /// Whether a refused call would wait instead of being denied, if the limit were enforced.
+    pub fn would_delay(&self, retry_after_ms: Option<u64>) -> bool {
+        let is_soon = retry_after_ms.map_or(self.kind == Kind::InFlight, |ms| ms <= self.wait_ms);
+        self.wait_ms > 0 && is_soon
     }
 
     /// Whether the ledger refuses what exceeds `max`. It does so for a rolling limit in shadow mode

@@ -482,7 +482,7 @@ impl<'p> Compiler<'p> {
             counts_only: self.policy.shadow || limit.max.is_none(),
             has_key: limit.key.is_some(),
             is_read: self.policy.shadow || is_read,
-            wait_ms: limit.wait_ms.filter(|_| !self.policy.shadow).unwrap_or(0),
+            wait_ms: limit.wait_ms.unwrap_or(0),
         });
         self.limits.push(unnamed);
         let below = match self.policy.dialect {

@@ -51,9 +51,8 @@ pub fn cancel(shared: &SharedState, context: &RequestContext, session: u64, id: 
     let binding = context.caller.grant.servers.get(&context.caller.server);
     let policy = binding.and_then(|binding| binding.policy.as_ref());
     shared.waiting.cancel(session, id);
-    let may_wait = |policy: &Policy| {
-        policy.asks_people() || policy.limits.iter().any(|limit| limit.wait_ms > 0)
-    };
+    let may_wait =
+        |policy: &Policy| policy.asks_people() || policy.limits.iter().any(|limit| limit.delays());
     shared.peers.are_possible() && policy.is_some_and(|policy| may_wait(policy))
 }
 

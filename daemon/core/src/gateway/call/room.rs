@@ -104,12 +104,13 @@ impl Waiter {
         if self.turn.as_ref().is_none_or(|turn| turn.key != room.key) {
             // A call is in one line at a time, so that no two wait for each other.
             self.turn = None;
-            self.turn = limiter.turns.take(room.key).await;
+            self.turn = limiter.turns.take(room.key, &room.caller).await;
             return self.turn.is_some();
         }
         match room.awaited {
             Awaited::Fewer(max) if limiter.in_flight(room.key) >= max => {
-                while limiter.in_flight(room.key) >= max {
+                let since = clock::tokio_instant();
+                while limiter.in_flight(room.key) >= max && clock::since(since) < PAUSE_MAX {
                     sleep(FLIGHT_PAUSE).await;
                 }
             }

@@ -220,10 +220,15 @@ impl<'a> Checks<'a> {
         }
         let behind = charges
             .iter()
-            .position(|charge| charge.limit.wait_ms > 0 && self.is_behind(charge));
-        let reserved = match behind {
-            Some(index) => Err(ReserveError::behind(index)),
-            None => limiter.reserve(charges, self.context.now).await,
+            .position(|charge| charge.limit.delays() && self.is_behind(charge));
+        let reserved = loop {
+            if let Some(index) = behind {
+                break Err(ReserveError::behind(index));
+            }
+            match limiter.reserve(charges, self.context.now).await {
+                Err(refused) if records_shadow(&refused, charges, policy, recorder) => {}
+                reserved => break reserved,
+            }
         };
         let reserved = match (reserved, self.renewal_of_answers()) {
             (Ok(reservation), None) => {
@@ -247,6 +252,7 @@ impl<'a> Checks<'a> {
         if let Some((charge, awaited)) = self.awaited(&refused, charges, behind.is_some()) {
             let room = Room {
                 key: charge.key,
+                caller: charge.grant.into(),
                 longest: longest_wait(charges),
                 awaited,
                 denial: without_quota(refused, charges, policy, |denial| denied(denial, recorder)),
@@ -276,7 +282,7 @@ impl<'a> Checks<'a> {
     /// Whether earlier calls wait for this counter. The first call of any line has waited its turn.
     #[cold]
     fn is_behind(&self, charge: &Charge<'_>) -> bool {
-        self.waited().is_none() && self.shared.limiter.turns.has_line(charge.key)
+        self.waited().is_none() && self.shared.limiter.turns.has_line(charge.key, charge.grant)
     }
 
     /// What a refused call waits for, if its limit has room soon enough. The calls of a batch would
@@ -470,8 +476,33 @@ impl<'a> Checks<'a> {
 
 /// All waits of a call share one deadline, so a short `wait` is not used up by a longer one.
 fn longest_wait(charges: &[Charge<'_>]) -> Duration {
-    let waits_ms = charges.iter().map(|charge| charge.limit.wait_ms);
+    let delaying = charges.iter().filter(|charge| charge.limit.delays());
+    let waits_ms = delaying.map(|charge| charge.limit.wait_ms);
     Duration::from_millis(waits_ms.max().unwrap_or(0))
+}
+
+/// Records the refusal by a limit in shadow mode, and removes what the call is then not charged.
+/// Returns `false` for any other refusal.
+#[cold]
+fn records_shadow(
+    refused: &ReserveError,
+    charges: &mut SmallVec<[Charge<'_>; 4]>,
+    policy: &Policy,
+    recorder: &mut Recorder,
+) -> bool {
+    let charge = charges.get(refused.index);
+    let Some(limit) = charge.map(|own| own.limit).filter(|own| own.counts_only) else {
+        return false;
+    };
+    let is_denial = !limit.would_delay(refused.retry_after_ms);
+    if is_denial {
+        recorder.shadow(&limit_denial(refused, limit, policy));
+    }
+    charges.remove(refused.index);
+    if is_denial && policy.is_shadow() {
+        charges.retain(|charge| !charge.limit.counts_only);
+    }
+    true
 }
 
 /// The denial by a limit that is reached. It names the `max` that applied, and says so if a part

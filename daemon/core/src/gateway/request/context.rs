@@ -134,6 +134,8 @@ pub enum NeededFact {
 /// A call waits for room in a limit.
 pub struct Room {
     pub key: CounterKey,
+    /// The grant or person, each of which gets its turn.
+    pub caller: Box<str>,
     /// The longest `wait` of the call's limits.
     pub longest: Duration,
     pub awaited: Awaited,
