@@ -107,6 +107,21 @@ pub fn judge(recorder: &Recorder, audits: &[PathBuf], judged: &Judged<'_>) -> Fo
     found
 }
 
+/// The most calls of a grant that were certainly admitted within one span of this length.
+pub fn fullest_span(recorder: &Recorder, grant: &str, span_ms: u64) -> Option<u64> {
+    // A call was admitted between its sending and its arrival, however slow the machine is.
+    let calls = recorder.executed().into_iter();
+    let calls: Vec<(u64, u64)> = calls
+        .filter(|call| call.arguments["grant"] == grant)
+        .map(|call| (call.arguments["begun_ms"].as_u64().unwrap(), call.at_ms))
+        .collect();
+    let in_span = |from_ms: u64| {
+        let is_inside = |(sent, ran): &&(u64, u64)| *sent >= from_ms && *ran < from_ms + span_ms;
+        calls.iter().filter(is_inside).count() as u64
+    };
+    calls.iter().map(|(sent, _)| in_span(*sent)).max()
+}
+
 /// Calls that were forwarded, by their id. A killed process leaves half a line, which says nothing.
 fn read(audits: &[PathBuf]) -> HashMap<String, Value> {
     let mut lines = HashMap::new();

@@ -3,7 +3,9 @@
 use super::{
     drive::{Plan, Tally, while_calling},
     fleet::{Fleet, Told},
-    grants, limited,
+    grants,
+    judge::fullest_span,
+    limited,
     net::Net,
     record,
     storms::pause,
@@ -65,16 +67,7 @@ fn no_span_has_more_than_the_maximum_while_nodes_fail() {
         goes_on();
         goes_on();
     });
-    // A call was admitted between its sending and its arrival, however slow the machine is.
-    let calls = upstream.recorder().executed().into_iter();
-    let calls: Vec<(u64, u64)> = calls
-        .map(|call| (call.arguments["begun_ms"].as_u64().unwrap(), call.at_ms))
-        .collect();
-    let in_span = |from_ms: u64| {
-        let is_inside = |(sent, ran): &&(u64, u64)| *sent >= from_ms && *ran < from_ms + SPAN_MS;
-        calls.iter().filter(is_inside).count() as u64
-    };
-    let fullest = calls.iter().map(|(sent, _)| in_span(*sent)).max();
+    let fullest = fullest_span(upstream.recorder(), &set[0].0, SPAN_MS);
     println!("{}; the fullest span has {fullest:?}", tally.text());
     assert!(tally.limit.load(Relaxed) > 0 && fullest <= Some(MAX));
 }
