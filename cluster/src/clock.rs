@@ -2,7 +2,7 @@
 //!
 //! During a term, replicated time is the leader's wall clock at its election plus what its boot clock has counted
 //! since, so steps of the wall clock have no effect. Voters compare their clocks, and one whose clock is wrong does not
-//! stand for election.
+//! stand for election, is not invited to lead, and declines an invitation.
 
 use proto::{
     command::NodeId,
@@ -215,10 +215,38 @@ impl ReplicatedClock {
             .filter_map(|r| r.current_ms(now))
             .collect();
         shown.push(to_i64(now.unix_ms));
-        shown.sort_unstable();
-        let (low, high) = (shown[(shown.len() - 1) / 2], shown[shown.len() / 2]);
-        let median = low.saturating_add((high.saturating_sub(low)) / 2);
-        to_i64(now.unix_ms).saturating_sub(median)
+        to_i64(now.unix_ms).saturating_sub(median(shown))
+    }
+
+    /// Whether another voter's clock was read recently.
+    pub fn has_readings(&self, now: Now) -> bool {
+        let mut readings = self.others.values();
+        readings.any(|reading| reading.current_ms(now).is_some())
+    }
+
+    /// Whether leadership may be handed to this voter, which may be this node. Its clock must be
+    /// near the median. If none is, as with two that differ, it must be the closest to replicated
+    /// time. `now_ms` is the last applied time.
+    pub fn may_succeed(&self, node: NodeId, now_ms: u64, now: Now) -> bool {
+        let others = self.others.iter();
+        let mut clocks: BTreeMap<NodeId, i64> = others
+            .filter_map(|(node, reading)| Some((*node, reading.current_ms(now)?)))
+            .collect();
+        clocks.insert(self.me, to_i64(now.unix_ms));
+        let estimate = self.estimate_ms(now_ms, now);
+        // Clocks that have leapt would wait for the operator, so they do not outvote another.
+        let is_trusted = |shows: i64| shows.abs_diff(estimate) < JUMP_MS_MAX;
+        if clocks.values().copied().any(is_trusted) {
+            clocks.retain(|_, shows| is_trusted(*shows));
+        }
+        let Some(&own) = clocks.get(&node) else {
+            return false;
+        };
+        let median = median(clocks.values().copied().collect());
+        let is_near = |shows: i64| shows.abs_diff(median) <= OFFSET_MS_MAX;
+        let is_better =
+            |shows: i64| is_near(shows) || shows.abs_diff(estimate) < own.abs_diff(estimate);
+        is_near(own) || !clocks.values().copied().any(is_better)
     }
 
     /// Whether this node may stand for election after `leaderless_ns` without a leader.
@@ -246,6 +274,13 @@ impl Reading {
         let age_ns = now.boot_ns.saturating_sub(self.boot_ns);
         (age_ns <= READING_NS_MAX).then(|| to_i64(self.unix_ms.saturating_add(age_ns / 1_000_000)))
     }
+}
+
+/// The list must not be empty.
+fn median(mut shown: Vec<i64>) -> i64 {
+    shown.sort_unstable();
+    let (low, high) = (shown[(shown.len() - 1) / 2], shown[shown.len() / 2]);
+    low.saturating_add((high.saturating_sub(low)) / 2)
 }
 
 fn since_ms(boot_ns: u64, now: Now) -> u64 {

@@ -100,6 +100,8 @@ pub struct MembershipView {
     pub reachable: BTreeSet<NodeId>,
     /// Nodes that have (almost) the whole log.
     pub caught_up: BTreeSet<NodeId>,
+    /// Nodes that must not be handed the lead.
+    pub wrong_clocks: BTreeSet<NodeId>,
 }
 
 /// The next change.
@@ -129,8 +131,11 @@ pub fn plan(view: &MembershipView) -> Option<Step> {
         if now.voters.contains(&view.leader) {
             return Some(Step::LeaveJoint);
         }
-        let target =
-            |node: &&NodeId| view.caught_up.contains(node) && view.reachable.contains(node);
+        let target = |node: &&NodeId| {
+            view.caught_up.contains(node)
+                && view.reachable.contains(node)
+                && !view.wrong_clocks.contains(node)
+        };
         return now
             .voters
             .iter()
@@ -308,6 +313,7 @@ mod tests {
             wanted: set(wanted),
             reachable: alive.clone(),
             caught_up: alive,
+            wrong_clocks: BTreeSet::new(),
         }
     }
 

@@ -25,7 +25,7 @@ mod time;
 pub use api::{Effects, Figures, Persist, Recovered, ReplicaSettings, Stop};
 
 use crate::{
-    clock::ReplicatedClock,
+    clock::{ReplicatedClock, YIELD_NS_MAX},
     codec,
     machine::{Image, Machine, MachineError},
     membership::{self, Configuration},
@@ -61,7 +61,7 @@ const MESSAGES_MAX: usize = 64;
 const UNCOMMITTED_BYTES_MAX: u64 = 64 << 20;
 /// Most bytes of entries applied before other work is done.
 const APPLIED_BYTES_MAX: u64 = 4 << 20;
-/// How often voters exchange their clocks; four times as often without a leader.
+/// How often voters exchange their clocks; four times as often while a new leader may be needed.
 const CLOCK_INTERVAL_NS: u64 = 1_000_000_000;
 
 pub struct Replica {
@@ -97,6 +97,8 @@ pub struct Replica {
     candidacy: Option<Candidacy>,
     /// This node is about to stop, so another one is to lead.
     is_resigning: bool,
+    /// It has resigned since the last poll.
+    is_invitation_due: bool,
     /// The voter that was last invited to lead in its place.
     invited: Option<NodeId>,
     /// When each node was last heard from.
@@ -225,6 +227,7 @@ impl Replica {
             // A voter without peers leads as soon as it has applied its log.
             candidacy: Some(Candidacy::Alone),
             is_resigning: false,
+            is_invitation_due: false,
             invited: None,
             last_contact_ns: BTreeMap::new(),
             clocks_requested_ns: None,
@@ -291,11 +294,12 @@ impl Replica {
         if self.is_stopped() {
             return self.take_stop();
         }
+        self.invite_if_due(now);
         loop {
             self.update_leadership(now);
             self.process_requests(now);
             self.start_image(now);
-            if !self.raft.has_ready() && !self.stand_for_election() {
+            if !self.raft.has_ready() && !self.stand_for_election(now) {
                 break;
             }
             self.handle_ready(now);
@@ -539,6 +543,7 @@ impl Replica {
         let may_stand = self.issued == self.durable
             && !self.is_resigning
             && self.disk_may_campaign(leaderless_ns)
+            && (self.has_compared_clocks(now) || leaderless_ns >= YIELD_NS_MAX)
             && self
                 .clock
                 .may_campaign(leaderless_ns, self.machine.now_ms(), now);
@@ -560,7 +565,9 @@ impl Replica {
     }
 
     fn request_clocks(&mut self, now: Now) {
-        let every_ns = if self.leader().is_some() {
+        let is_settled =
+            self.leader().is_some() && !self.is_resigning && self.has_compared_clocks(now);
+        let every_ns = if is_settled {
             CLOCK_INTERVAL_NS
         } else {
             CLOCK_INTERVAL_NS / 4

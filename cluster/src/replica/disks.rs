@@ -154,7 +154,7 @@ impl Replica {
         let ids = writers.iter().map(|node| node.0).collect();
         if self.raft.raft.prs().has_quorum(&ids) {
             writers.retain(|node| !self.disks.is_failing(*node));
-            self.transfer_leadership(|node| writers.contains(&node));
+            self.transfer_leadership(|node| writers.contains(&node), now);
         }
     }
 

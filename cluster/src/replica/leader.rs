@@ -464,7 +464,7 @@ impl Replica {
             if self.settings.faults.has(Fault::InvitationDropped) {
                 return;
             }
-            return self.transfer_leadership(|_| true);
+            return self.transfer_leadership(|_| true, now);
         }
         self.plan_membership(now);
         if self.maintained_ns.saturating_add(MAINTENANCE_INTERVAL_NS) > now.boot_ns {
@@ -473,10 +473,13 @@ impl Replica {
         self.maintained_ns = now.boot_ns;
         self.repeat_lowered(now);
         if self.clock.problem().is_some()
-            && let Some(target) = self.transfer_target(|node| {
-                !self.disks.is_failing(node)
-                    && self.clock.is_trusted(node, self.machine.now_ms(), now)
-            })
+            && let Some(target) = self.transfer_target(
+                |node| {
+                    !self.disks.is_failing(node)
+                        && self.clock.is_trusted(node, self.machine.now_ms(), now)
+                },
+                now,
+            )
         {
             // A voter with a trusted clock can continue, while this one would have to wait for the operator.
             self.raft.transfer_leader(target.0);
@@ -544,6 +547,12 @@ impl Replica {
                 .iter()
                 .copied()
                 .filter(|node| self.has_caught_up(*node))
+                .collect(),
+            // Only a joint configuration can have a transfer.
+            wrong_clocks: known
+                .iter()
+                .copied()
+                .filter(|node| configuration.is_joint() && !self.has_right_clock(*node, now))
                 .collect(),
             configuration,
         };

@@ -4,7 +4,7 @@ use super::{
     Replica,
     check::{self, MessageCheck},
 };
-use proto::command::NodeId;
+use proto::{command::NodeId, time::Now};
 use raft::eraftpb::Message;
 
 /// Why a voter stands for election at once.
@@ -20,27 +20,33 @@ impl Replica {
     /// voter leads, and this one does not stand for election any more.
     pub fn resign(&mut self) {
         self.is_resigning = true;
-        self.transfer_leadership(|_| true);
+        self.is_invitation_due = true;
+    }
+
+    /// Sends the first invitation of a leader that has resigned, without waiting for a tick.
+    pub(super) fn invite_if_due(&mut self, now: Now) {
+        if std::mem::take(&mut self.is_invitation_due) {
+            self.transfer_leadership(|_| true, now);
+        }
     }
 
     /// Stands for election if there is a reason to. Returns whether Raft has more to do then.
     ///
     /// It waits until everything committed is applied, because Raft declines while a change of voters is not, and until
     /// all writes are on disk, because a node could otherwise win before they are.
-    pub(super) fn stand_for_election(&mut self) -> bool {
+    pub(super) fn stand_for_election(&mut self, now: Now) -> bool {
         if self.issued != self.durable {
             return false;
         }
-        let configuration = self.machine.configuration();
-        let is_alone =
-            !configuration.is_joint() && configuration.voters.iter().eq([&self.settings.node]);
         match self.candidacy.take() {
-            Some(Candidacy::Alone) if is_alone => {
+            Some(Candidacy::Alone) if self.is_only_voter() => {
                 let _ = self.raft.campaign();
             }
-            // The invitation is void if another node leads by now.
+            // The invitation is void if another node leads by now. The leader may not know of a wrong clock.
             Some(Candidacy::Invited(message))
-                if check::check_message(&message, &self.raft.raft) == MessageCheck::Accept =>
+                if check::check_message(&message, &self.raft.raft) == MessageCheck::Accept
+                    && self.has_compared_clocks(now)
+                    && self.has_right_clock(self.settings.node, now) =>
             {
                 let _ = self.raft.step(message);
             }
@@ -49,9 +55,24 @@ impl Replica {
         self.raft.has_ready()
     }
 
+    fn is_only_voter(&self) -> bool {
+        let configuration = self.machine.configuration();
+        !configuration.is_joint() && configuration.voters.iter().eq([&self.settings.node])
+    }
+
+    /// Whether this voter can know that its clock is wrong. Just after a start, it has read no other.
+    pub(super) fn has_compared_clocks(&self, now: Now) -> bool {
+        self.is_only_voter() || self.clock.has_readings(now)
+    }
+
+    /// Whether this voter's clock lets it take the lead over from another.
+    pub(super) fn has_right_clock(&self, node: NodeId, now: Now) -> bool {
+        self.clock.may_succeed(node, self.machine.now_ms(), now)
+    }
+
     /// Invites a voter to lead, and repeats that, because the message may be lost. After an election timeout Raft gives
     /// the transfer up, and the next one goes to another voter, if there is one.
-    pub(super) fn transfer_leadership(&mut self, will_do: impl Fn(NodeId) -> bool) {
+    pub(super) fn transfer_leadership(&mut self, will_do: impl Fn(NodeId) -> bool, now: Now) {
         let raft = &mut self.raft.raft;
         if let Some(target) = raft.lead_transferee {
             let matched = raft.prs().get(target).map(|progress| progress.matched);
@@ -60,15 +81,19 @@ impl Replica {
             }
             return;
         }
-        let target = self.transfer_target(|node| will_do(node) && Some(node) != self.invited);
-        if let Some(target) = target.or_else(|| self.transfer_target(will_do)) {
+        let target = self.transfer_target(|node| will_do(node) && Some(node) != self.invited, now);
+        if let Some(target) = target.or_else(|| self.transfer_target(will_do, now)) {
             self.invited = Some(target);
             self.raft.transfer_leader(target.0);
         }
     }
 
-    /// The most up-to-date voter that satisfies the condition. A failing disk is the last choice.
-    pub(super) fn transfer_target(&self, will_do: impl Fn(NodeId) -> bool) -> Option<NodeId> {
+    /// The most up-to-date voter with a right clock that satisfies the condition. A failing disk is the last choice.
+    pub(super) fn transfer_target(
+        &self,
+        will_do: impl Fn(NodeId) -> bool,
+        now: Now,
+    ) -> Option<NodeId> {
         if self.is_stopped() || !self.leads() {
             return None;
         }
@@ -83,6 +108,7 @@ impl Replica {
             .filter(|node| {
                 **node != self.settings.node && self.has_caught_up(**node) && will_do(**node)
             })
+            .filter(|node| self.has_right_clock(**node, now))
             .max_by_key(|node| (!self.disks.is_failing(**node), matched(node)))
             .copied()
     }

@@ -674,10 +674,16 @@ fn a_leader_whose_clock_leaps_hands_on_to_one_whose_clock_is_believed() {
     let session = net.session(1, 1, 10);
     net.run(2_000);
     let former = net.leader().unwrap();
-    // The former leader transfers leadership to a voter whose clock would have prevented its election.
+    // A voter's clock leaps just after it has accepted an invitation.
     let off = (1..=3).find(|node| *node != former).unwrap();
+    net.with(off, |replica| {
+        let mut invitation = Message::default();
+        invitation.set_msg_type(MessageType::MsgTimeoutNow);
+        invitation.from = former;
+        invitation.term = replica.raft.raft.term;
+        replica.raft.step(invitation).unwrap();
+    });
     net.wall_off_ms.insert(off, 7_200_000);
-    net.with(former, |replica| replica.raft.transfer_leader(off));
     net.settle();
     assert_eq!(net.leader(), Some(off));
     assert_eq!(net.lease(1, session, 1), Some(Response::Unknown));
