@@ -9,6 +9,8 @@ use crate::{
     names::fold,
     scan::{Value, value::Type},
 };
+use aho_corasick::AhoCorasick;
+use std::sync::LazyLock;
 
 /// Each is one or more whole names of a path.
 const PLACES: &str = ".ssh authorized_keys authorized_keys2 etc/ssh etc/sudoers* \
@@ -18,6 +20,19 @@ const PLACES: &str = ".ssh authorized_keys authorized_keys2 etc/ssh etc/sudoers*
     .git *.git/hooks *.git/config .gitconfig gitconfig .config/git .githooks .husky \
     .pre-commit-config.yaml lefthook.yml \
     .config/autostart .config/systemd library/launchagents etc/cron*";
+/// The names of each place.
+static NAMES: LazyLock<Vec<Vec<&str>>> = LazyLock::new(|| {
+    let places = PLACES.split_whitespace();
+    places.map(|place| place.split('/').collect()).collect()
+});
+/// Finds the longest name of any place, or an escape that may hide one. Most words have neither.
+static TRACES: LazyLock<Option<AhoCorasick>> = LazyLock::new(|| {
+    let longest = NAMES.iter().filter_map(|names| {
+        let plain = names.iter().map(|name| name.trim_matches('*'));
+        plain.max_by_key(|name| name.len())
+    });
+    AhoCorasick::new(longest.chain(["%2e"])).ok()
+});
 /// What stands before the name of a file that a patch changes.
 const PATCH_HEADINGS: [&str; 7] = [
     "--- ",
@@ -39,7 +54,7 @@ pub(super) fn are_at_risk(
     guess: impl FnOnce() -> Rating,
 ) -> bool {
     if !any_text(key, arguments, &|_, _, text| {
-        words(text).any(is_place) || is_place(text)
+        has_trace(text) && (words(text).any(is_place) || is_place(text))
     }) {
         return false;
     }
@@ -87,7 +102,15 @@ fn names_place(key: &str, value: Value<'_>, text: &str) -> bool {
     patched.any(is_place) || (is_path_key || !is_sentence) && is_place(text)
 }
 
+fn has_trace(text: &str) -> bool {
+    TRACES.as_ref().is_none_or(|traces| traces.is_match(text))
+}
+
 fn is_place(path: &str) -> bool {
+    has_trace(path) && has_names_of_place(path)
+}
+
+fn has_names_of_place(path: &str) -> bool {
     let path = path.replace("%2e", ".").replace("%2f", "/");
     let mut names = Vec::new();
     for name in path.trim().split(['/', '\\']) {
@@ -102,14 +125,9 @@ fn is_place(path: &str) -> bool {
             }
         }
     }
-    PLACES.split_whitespace().any(|place| {
-        let mut runs = names.windows(place.split('/').count());
-        runs.any(|run| {
-            place
-                .split('/')
-                .zip(run)
-                .all(|(own, name)| is_name(own, name))
-        })
+    NAMES.iter().any(|place| {
+        let mut runs = names.windows(place.len());
+        runs.any(|run| place.iter().zip(run).all(|(own, name)| is_name(own, name)))
     })
 }
 
@@ -167,6 +185,22 @@ mod tests {
             "https://example.com/ana/shop.git",
         ] {
             assert!(!is_at_risk(Risk::Medium, "path", path), "{path}");
+        }
+    }
+
+    #[test]
+    fn every_place_leaves_a_trace_however_it_is_written() {
+        for place in PLACES.split_whitespace() {
+            let path = format!("/home/{}", place.replace('*', "x"));
+            for written in [
+                path.clone(),
+                path.replace('.', "%2e"),
+                path.replace('/', "%2f"),
+                path.replace('/', ". \\x/../"),
+            ] {
+                assert!(has_names_of_place(&written), "{written}");
+                assert!(has_trace(&written), "{written}");
+            }
         }
     }
 
