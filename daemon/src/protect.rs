@@ -77,6 +77,8 @@ pub(crate) struct Request {
     pub include: Vec<String>,
     /// The clients that lack the hook get it.
     pub installs_hooks: bool,
+    /// The user has agreed that a client skips its hook until she trusts the hook's new command.
+    pub replaces_trusted_hook: bool,
     /// A file that git tracks stays as it is where the hook guards its servers.
     pub spares_tracked: bool,
     /// An undo covers all known projects.
@@ -174,6 +176,10 @@ pub(crate) struct Plan {
     pub changed: Vec<(PathBuf, String)>,
     /// The clients whose hooks are written or removed, each with its file.
     pub hooks: Vec<(&'static str, PathBuf)>,
+    /// The client whose hook needs a new command, and keeps the one that it trusts.
+    pub kept_hook: Option<&'static str>,
+    /// The servers that are left to a hook which waits for its review, each with its client.
+    pub awaiting_review: Vec<String>,
     /// What is not guarded even after this plan.
     pub unseen: &'static str,
     changes: Changes,

@@ -88,6 +88,8 @@ pub struct GuardedClient {
     pub extent: String,
     /// Why not all is, and what to do.
     pub why: Option<String>,
+    /// Sentences on what its hook has observed, and on what weakens the hook.
+    pub notes: Vec<String>,
 }
 
 pub struct UnprotectedServer {

@@ -4,13 +4,13 @@ use super::status::print;
 use crate::{
     client_files::hooks::{HookClient, Phase, TIMEOUT},
     config::units::HumanDuration,
-    protect::hook::{self, INPUT_BYTES_MAX},
+    protect::hook::{self, Answer, INPUT_BYTES_MAX},
     view::ApprovalSettings,
 };
 use anyhow::ensure;
 use clap::{Args as _, FromArgMatches as _};
 use std::{
-    io::{self, IsTerminal as _, Read as _},
+    io::{self, IsTerminal as _, Read as _, Write as _},
     process::ExitCode,
     sync::mpsc,
     thread,
@@ -19,6 +19,8 @@ use std::{
 
 /// How long before the client's timeout the hook gives up, and denies the call.
 const MARGIN: Duration = Duration::from_secs(20);
+/// With this exit status, the clients take standard error for the reason of a denial.
+const OBJECTION_STATUS: u8 = 2;
 /// The stack of the main thread on Linux and macOS, which an unoptimised gateway needs.
 const STACK_BYTES: usize = 8 << 20;
 
@@ -43,6 +45,9 @@ pub struct HookArgs {
     /// How long a call waits for your approval where the client cannot ask you [default: 45s]
     #[arg(long, value_name = "DURATION")]
     hold: Option<HumanDuration>,
+    /// Deny with exit status 2 and standard error, which no output of your shell can garble. Codex gets a masked result that way too
+    #[arg(long)]
+    exit_status: bool,
 }
 
 /// The arguments of a client's call of the hook. Building the parser of all commands would add
@@ -68,6 +73,9 @@ pub(super) fn run(args: &HookArgs) -> anyhow::Result<ExitCode> {
     let hold = args
         .hold
         .map_or(ApprovalSettings::default().hold, |hold| hold.0);
+    if args.exit_status {
+        crate::logs::stop_telling_user();
+    }
     let work = move || {
         let mut input = Vec::new();
         io::stdin()
@@ -86,8 +94,16 @@ pub(super) fn run(args: &HookArgs) -> anyhow::Result<ExitCode> {
         Err(mpsc::RecvTimeoutError::Timeout) => refusal("it has taken too long"),
         Err(mpsc::RecvTimeoutError::Disconnected) => refusal("there was an internal error"),
     };
-    if let Some(answer) = answer {
-        print(format!("{answer}\n").as_bytes())?;
+    match answer {
+        Some(Answer {
+            objection: Some(why),
+            ..
+        }) if args.exit_status => {
+            writeln!(io::stderr(), "{why}")?;
+            return Ok(ExitCode::from(OBJECTION_STATUS));
+        }
+        Some(answer) => print(format!("{}\n", answer.json).as_bytes())?,
+        None => {}
     }
     Ok(ExitCode::SUCCESS)
 }

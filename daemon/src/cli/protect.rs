@@ -79,8 +79,9 @@ pub fn run(args: &ProtectArgs) -> anyhow::Result<ExitCode> {
     let is_guided = args.files.is_empty() && !args.yes;
     let may_ask =
         is_guided && !args.undo && !args.dry_run && !args.json && io::stdin().is_terminal();
-    let request = Request {
+    let mut request = Request {
         installs_hooks: args.hooks || may_ask && wants_hooks()?,
+        replaces_trusted_hook: false,
         spares_tracked: is_guided,
         files: args.files.clone(),
         posture: args.posture,
@@ -88,14 +89,20 @@ pub fn run(args: &ProtectArgs) -> anyhow::Result<ExitCode> {
         all: args.all,
         checks: WRAP_CHECKS,
     };
-    let make = || {
+    let make = |request: &Request| {
         if args.undo {
-            Plan::to_undo(&request)
+            Plan::to_undo(request)
         } else {
-            Plan::to_protect(&request)
+            Plan::to_protect(request)
         }
     };
-    let mut plan = make()?;
+    let mut plan = make(&request)?;
+    if let Some(client) = plan.kept_hook.filter(|_| may_ask)
+        && wants_new_command(client)?
+    {
+        request.replaces_trusted_hook = true;
+        plan = make(&request)?;
+    }
     if !args.json {
         show(&plan, args);
     }
@@ -107,7 +114,7 @@ pub fn run(args: &ProtectArgs) -> anyhow::Result<ExitCode> {
         );
         confirm(&question(&plan), "give --yes")?;
         // A client may have written its file while the question was open.
-        let shown = std::mem::replace(&mut plan, make()?);
+        let shown = std::mem::replace(&mut plan, make(&request)?);
         ensure!(
             shown.servers == plan.servers,
             "nothing was changed: the files have changed meanwhile, so run this again"
@@ -138,7 +145,7 @@ pub fn run(args: &ProtectArgs) -> anyhow::Result<ExitCode> {
         now.unprotected
             .retain(|row| !files.contains(&real_path(&row.file)));
         lines.extend(now.unprotected.iter().map(status::unprotected_line));
-        lines.extend(now.clients.iter().map(ToString::to_string));
+        lines.extend(now.clients.iter().flat_map(|own| own.lines()));
         report["clients"] = json!(now.clients);
         report["elsewhere"] = json!(now.unprotected);
     }
@@ -170,6 +177,13 @@ fn wants_hooks() -> anyhow::Result<bool> {
     ))?;
     eprintln!();
     Ok(answer.is_some_and(|own| ["", "y", "yes"].contains(&&*own)))
+}
+
+fn wants_new_command(client: &str) -> io::Result<bool> {
+    agrees(&format!(
+        "The hook of {client} needs a new command; `tollgate status` says why. After the change, {client} is unguarded \
+         but for its rewritten servers, until you start it and trust the hook again. Replace the command?"
+    ))
 }
 
 fn warn_of_outdated() {
@@ -265,6 +279,12 @@ fn closing(plan: &Plan, args: &ProtectArgs, has_work: bool) -> Vec<String> {
                 .map(String::from),
             );
     }
+    if !plan.awaiting_review.is_empty() {
+        lines.push(format!(
+            "These servers are unguarded until you start their client and trust Tollgate's hook: {}.",
+            plan.awaiting_review.join(", ")
+        ));
+    }
     lines
 }
 
@@ -274,12 +294,13 @@ fn confirm(question: &str, otherwise: &str) -> anyhow::Result<()> {
         io::stdin().is_terminal(),
         "nothing was changed, because there is no terminal to ask in: {otherwise}"
     );
-    let answer = ask(&format!("{question} [y/N]"))?;
-    ensure!(
-        answer.is_some_and(|own| ["y", "yes"].contains(&&*own)),
-        "nothing was changed"
-    );
+    ensure!(agrees(question)?, "nothing was changed");
     Ok(())
+}
+
+fn agrees(question: &str) -> io::Result<bool> {
+    let answer = ask(&format!("{question} [y/N]"))?;
+    Ok(answer.is_some_and(|own| ["y", "yes"].contains(&&*own)))
 }
 
 /// The answer in lower case. `None`: the input has ended.

@@ -1,8 +1,14 @@
 //! The clients that report their calls to a hook, and Tollgate's hook in the text of their settings.
 
+mod command;
+mod habits;
+
+pub(crate) use command::CommandForm;
+pub(crate) use habits::{Confirmation, ResultForm, Rivalry};
+
 use super::{clients::App, document::members, edit, places};
-use crate::sys::programs::shell_word;
 use anyhow::{Context as _, bail, ensure};
+use clap::ValueEnum as _;
 use serde_json::{Value, json};
 use std::{
     path::{Path, PathBuf},
@@ -32,9 +38,8 @@ pub(crate) enum HookClient {
 impl HookClient {
     /// The installed command needs the shell of Unix, which Windows lacks as it lacks the gateway.
     pub(crate) fn all() -> impl Iterator<Item = Self> {
-        [Self::ClaudeCode, Self::Codex]
-            .into_iter()
-            .filter(|_| crate::sys::HAS_GATEWAY)
+        let all = Self::value_variants().iter().copied();
+        all.filter(|_| crate::sys::HAS_GATEWAY)
     }
 
     pub(crate) fn of(app: App) -> Option<Self> {
@@ -42,10 +47,7 @@ impl HookClient {
     }
 
     pub(crate) fn app(self) -> App {
-        match self {
-            Self::ClaudeCode => App::ClaudeCode,
-            Self::Codex => App::Codex,
-        }
+        self.habits().app
     }
 
     pub(crate) fn name(self) -> &'static str {
@@ -54,19 +56,13 @@ impl HookClient {
 
     /// The user's own file of hooks, which counts in every project.
     pub(crate) fn settings(self) -> PathBuf {
-        let pattern = match self {
-            Self::ClaudeCode => ".claude/settings.json",
-            Self::Codex => ".codex/hooks.json",
-        };
-        places::in_home(pattern).pop().unwrap_or_default()
+        let mut paths = places::in_home(self.habits().settings);
+        paths.pop().unwrap_or_default()
     }
 
     /// Whether the user has this client: its folder of settings, its file of servers or its program.
     pub(crate) fn is_present(self) -> bool {
-        let program = match self {
-            Self::ClaudeCode => "claude",
-            Self::Codex => "codex",
-        };
+        let program = self.habits().program;
         let folders = std::env::var_os("PATH").unwrap_or_default();
         self.settings().parent().is_some_and(Path::is_dir)
             || super::origin::user_files(self.app())
@@ -78,54 +74,46 @@ impl HookClient {
     /// As [`parse`], but also fails for what makes this client ignore the whole file.
     pub(crate) fn accept(self, text: &str) -> anyhow::Result<Value> {
         let settings = parse(text)?;
-        if self == Self::Codex {
+        if let Some(known) = self.habits().only_keys {
+            let name = self.name();
             ensure!(
                 !text.starts_with('\u{feff}'),
-                "Codex rejects its byte order mark"
+                "{name} rejects its byte order mark"
             );
             let mut keys = members(&settings).map(|(key, _)| key.as_str());
-            if let Some(key) = keys.find(|key| !["hooks", "description"].contains(key)) {
-                bail!("Codex rejects its key `{}`", key.escape_debug());
+            if let Some(key) = keys.find(|key| !known.contains(key)) {
+                bail!("{name} rejects its key `{}`", key.escape_debug());
             }
         }
         Ok(settings)
     }
 
-    pub(super) fn events(self) -> &'static [(&'static str, Phase)] {
-        match self {
-            Self::ClaudeCode => &[
-                ("PreToolUse", Phase::Before),
-                ("PostToolUse", Phase::After),
-                ("PostToolUseFailure", Phase::After),
-            ],
-            Self::Codex => &[("PreToolUse", Phase::Before), ("PostToolUse", Phase::After)],
-        }
+    /// The form of the hook that runs `program` in these settings. `None`: a part is missing, or is
+    /// not as any release writes it.
+    pub(crate) fn form_in(self, settings: &Value, program: &str) -> Option<CommandForm> {
+        let is_installed = |form: &CommandForm| {
+            self.habits().events.iter().all(|&(event, phase)| {
+                let groups = settings["hooks"][event].as_array();
+                groups.is_some_and(|all| all.contains(&self.group(*form, phase, program)))
+            })
+        };
+        let forms = [CommandForm::Current, CommandForm::First];
+        forms.into_iter().find(is_installed)
     }
 
-    /// The item of an event's list that runs `program`. A program that is gone cannot explain
-    /// itself, so the shell does. Exit status 2 denies the call even where `onFailure` is not known.
-    pub(super) fn group(self, phase: Phase, program: &str) -> Value {
-        let client = match self {
-            Self::ClaudeCode => "claude-code",
-            Self::Codex => "codex",
-        };
-        let word = match phase {
-            Phase::Before => "before",
-            Phase::After => "after",
-        };
-        let advice = format!(
-            "Tollgate is gone or too old, so MCP calls are denied. Install it and run tollgate protect, \
-             or delete the hooks that run tollgate from {}",
-            self.settings().display()
-        );
-        let command = format!(
-            "{} hook --client {client} {word} || sh -c 'echo \"$0\" >&2; exit 2' {}",
-            shell_word(program),
-            shell_word(&advice)
-        );
+    /// Whether the command finds a Tollgate that understands it. It is run on a call of no MCP tool.
+    pub(super) fn can_run(self, form: CommandForm, program: &str) -> bool {
+        let is_this = |own: PathBuf| super::origin::is_same(&own, program.as_ref());
+        let command = self.command(form, Phase::Before, program);
+        std::env::current_exe().is_ok_and(is_this)
+            || super::probe::succeeds(&format!(r#"echo '{{"tool_name":""}}' | ({command})"#))
+    }
+
+    /// The item of an event's list that runs `program`.
+    fn group(self, form: CommandForm, phase: Phase, program: &str) -> Value {
         let mut handler = json!({
             "type": "command",
-            "command": command,
+            "command": self.command(form, phase, program),
             "timeout": TIMEOUT.as_secs(),
             "onFailure": "block",
         });
@@ -144,7 +132,7 @@ impl HookClient {
             hooks.is_object() || hooks.is_null(),
             "its `hooks` is no object"
         );
-        for &(event, phase) in self.events() {
+        for &(event, phase) in self.habits().events {
             if hooks[event].is_null() {
                 hooks[event] = json!([]);
             }
@@ -152,7 +140,8 @@ impl HookClient {
             let groups = groups.with_context(|| format!("its `{event}` is no list"))?;
             let place = groups.iter().position(|group| program_of(group).is_some());
             remove_from(groups);
-            groups.insert(place.unwrap_or(groups.len()), self.group(phase, program));
+            let group = self.group(CommandForm::Current, phase, program);
+            groups.insert(place.unwrap_or(groups.len()), group);
         }
         Ok(settings)
     }
@@ -224,7 +213,7 @@ fn program_of(group: &Value) -> Option<String> {
         .find_map(program_of_handler)
 }
 
-fn program_of_handler(handler: &Value) -> Option<String> {
+pub(super) fn program_of_handler(handler: &Value) -> Option<String> {
     let words = shlex::split(handler["command"].as_str()?)?;
     let [program, command, option, ..] = &words[..] else {
         return None;
@@ -266,7 +255,7 @@ mod tests {
             .push(own.clone());
 
         let moved = client.with_hook(first, "/bin/tollgate").unwrap();
-        let group = client.group(Phase::Before, "/bin/tollgate");
+        let group = client.group(CommandForm::Current, Phase::Before, "/bin/tollgate");
         assert_eq!(moved["hooks"]["PreToolUse"], json!([own, group, own]));
         let after = json!({ "model": "m", "hooks": { "PreToolUse": [own, own] } });
         assert_eq!(without_hook(moved), after);

@@ -5,14 +5,20 @@ use crate::clock;
 use serde_json::{Map, Value, json};
 use std::{
     fs,
-    process::{Command, Stdio},
-    sync::{Mutex, PoisonError},
+    io::{BufRead as _, BufReader, Read as _, Write as _},
+    path::PathBuf,
+    process::{Child, Command, Stdio},
+    sync::{Mutex, PoisonError, mpsc},
     thread,
-    time::Duration,
+    time::{Duration, Instant},
 };
 
 const POLL: Duration = Duration::from_millis(1);
 const PROBE_TIME: Duration = Duration::from_secs(10);
+/// How long a program may take to end after its answer.
+const END_TIME: Duration = Duration::from_secs(2);
+const ANSWER_LIFE: Duration = Duration::from_secs(30);
+const ANSWER_BYTES_MAX: u64 = 64 << 20;
 /// How the variables begin that choose Claude Code's provider of models.
 const PROVIDER_PREFIX: &str = "CLAUDE_CODE_USE_";
 
@@ -30,6 +36,15 @@ pub(crate) fn output(command: &mut Command, time: Duration) -> Result<String, Fa
         .stderr(Stdio::null())
         .spawn()
         .map_err(|_| Failure::Failed)?;
+    wait(&mut child, time)?;
+    let output = child.wait_with_output().ok();
+    let output = output.filter(|own| own.status.success());
+    let text = output.and_then(|own| String::from_utf8(own.stdout).ok());
+    Ok(text.ok_or(Failure::Failed)?.trim().to_owned())
+}
+
+/// Kills a process that has not ended within `time`.
+fn wait(child: &mut Child, time: Duration) -> Result<(), Failure> {
     let began = clock::instant();
     while child.try_wait().map_err(|_| Failure::Failed)?.is_none() {
         if clock::since(began) > time {
@@ -38,27 +53,69 @@ pub(crate) fn output(command: &mut Command, time: Duration) -> Result<String, Fa
         }
         thread::sleep(POLL);
     }
-    let output = child.wait_with_output().ok();
-    let output = output.filter(|own| own.status.success());
-    let text = output.and_then(|own| String::from_utf8(own.stdout).ok());
-    Ok(text.ok_or(Failure::Failed)?.trim().to_owned())
+    Ok(())
 }
 
-/// Whether this copy of Tollgate is of a release with `tollgate hook`.
-pub(super) fn has_hook_command(program: &str) -> bool {
-    let is_this = |own: std::path::PathBuf| super::origin::is_same(&own, program.as_ref());
-    std::env::current_exe().is_ok_and(is_this)
-        || output(Command::new(program).args(["hook", "--help"]), PROBE_TIME).is_ok()
+/// Whether a line of the shell succeeds.
+pub(super) fn succeeds(line: &str) -> bool {
+    output(Command::new("/bin/sh").args(["-c", line]), PROBE_TIME).is_ok()
 }
 
-/// Whether Claude Code skips a file with these settings, as it does if one value has the wrong
-/// type. Only Claude Code knows those types. Where it cannot be asked, the answer is no.
-pub(super) fn claude_code_ignores(settings: &Value) -> bool {
+/// Codex's answer to `hooks/list`, with an item for each folder. `None`: it cannot be asked.
+/// `settings` has the texts on which the answer depends most.
+pub(super) fn codex_hooks(folders: &[PathBuf], settings: &[String]) -> Option<Value> {
+    // The dashboard asks for each page, and Codex takes a quarter of a second.
+    static LAST: Mutex<Option<(Value, Instant, Option<Value>)>> = Mutex::new(None);
+    let folders: Vec<_> = folders.iter().map(|own| own.to_string_lossy()).collect();
+    let key = json!([folders, settings]);
+    let mut last = LAST.lock().unwrap_or_else(PoisonError::into_inner);
+    let known = last.take();
+    let known = known.filter(|(own, at, _)| *own == key && clock::since(*at) < ANSWER_LIFE);
+    let ask = || ask_codex("hooks/list", &json!({ "cwds": folders }));
+    let (.., answer) = last.insert(known.unwrap_or_else(|| (key, clock::instant(), ask())));
+    answer.as_ref().map(|own| own["data"].clone())
+}
+
+/// The result of one request to `codex app-server`, which starts no session and no server for it.
+fn ask_codex(method: &str, params: &Value) -> Option<Value> {
+    // With plugins, Codex would update their marketplace as it starts.
+    let mut child = Command::new("codex")
+        .args(["app-server", "--config", "features.plugins=false"])
+        .current_dir(std::env::home_dir()?)
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::null())
+        .spawn()
+        .ok()?;
+    let mut input = child.stdin.take()?;
+    let lines = BufReader::new(child.stdout.take()?.take(ANSWER_BYTES_MAX)).lines();
+    let about = json!({ "name": "tollgate", "version": env!("CARGO_PKG_VERSION") });
+    let hello = json!({ "id": 1, "method": "initialize", "params": { "clientInfo": about } });
+    let request = json!({ "id": 2, "method": method, "params": params });
+    let (done, reply) = mpsc::channel();
+    // Codex ends with its input, which this thread keeps open until the reply.
+    thread::spawn(move || {
+        let _ = writeln!(input, "{hello}\n{request}");
+        let lines = lines.map_while(Result::ok);
+        let mut messages = lines.flat_map(|line| serde_json::from_str::<Value>(&line));
+        done.send(messages.find(|own| own["id"] == 2))
+    });
+    let reply = reply.recv_timeout(PROBE_TIME).ok().flatten();
+    let _ = wait(&mut child, END_TIME);
+    Some(reply?.get_mut("result")?.take())
+}
+
+/// Whether Claude Code takes a file with these settings. It skips one in which a value has the
+/// wrong type, and only it knows those types. `None`: it cannot be asked.
+pub(super) fn claude_code_accepts(settings: &Value) -> Option<bool> {
     // The dashboard asks for each page, and the settings seldom change.
-    static LAST: Mutex<Option<(Value, bool)>> = Mutex::new(None);
+    static LAST: Mutex<Option<(Value, Option<bool>)>> = Mutex::new(None);
     let mut last = LAST.lock().unwrap_or_else(PoisonError::into_inner);
     let known = last.take().filter(|(own, _)| own == settings);
-    let ask = || !claude_code_reads(settings.clone()) && claude_code_reads(json!({}));
+    let ask = || {
+        let is_read = claude_code_reads(settings.clone());
+        (is_read || claude_code_reads(json!({}))).then_some(is_read)
+    };
     last.insert(known.unwrap_or_else(|| (settings.clone(), ask())))
         .1
 }

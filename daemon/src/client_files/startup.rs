@@ -12,11 +12,13 @@ mod launch;
 mod lists;
 mod others;
 mod reader;
+mod rival_hooks;
 mod settings;
 
 pub(crate) use hooks::{HookGap, HookSettings, codex_trusts, known_projects};
 pub(crate) use launch::{DeclaredServer, EntryKey, OffReason, Provider};
 pub(crate) use reader::UnreadableFile;
+pub(crate) use rival_hooks::RivalHook;
 
 use super::{clients::App, document::Document, origin, places};
 use launch::Launch;

@@ -218,6 +218,7 @@ impl LocalRules for WrapAdmin {
             extent: own.extent(),
             project: own.project.map(|path| path.display().to_string()),
             why: own.why,
+            notes: own.notes,
         });
         let servers = coverage
             .unprotected

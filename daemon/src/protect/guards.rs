@@ -1,15 +1,27 @@
 //! Says of each client how many of its MCP tools are guarded: all, those of some servers, or none.
+//!
+//! A hook counts only if its client confirms it, or if it has run with the present settings.
+
+mod texts;
 
 use super::{
-    ServerRow, State, discovery::ClientFiles, hook::has_own_rules, repository::Project, shown,
+    ServerRow, State,
+    discovery::ClientFiles,
+    hook::{Observations, has_own_rules},
+    repository::Project,
+    shown,
 };
-use crate::client_files::{
-    clients::App,
-    hooks::HookClient,
-    origin,
-    startup::{HookGap, HookSettings},
+use crate::{
+    client_files::{
+        clients::App,
+        hooks::{CommandForm, HookClient},
+        origin,
+        startup::{HookGap, HookSettings},
+    },
+    clock,
 };
 use clap::ValueEnum as _;
+use proto::time::rfc3339;
 use serde::Serialize;
 use serde_json::Value;
 use std::{
@@ -22,7 +34,10 @@ use std::{
 const UNSEEN: &str = "Tollgate cannot see a client's own tools, an account's connectors and settings, \
      or servers from a command line, a subagent or an editor's extension.";
 const UNSEEN_WITH_HOOK: &str = "A client's own tools, such as its shell, are not guarded, nor are the connectors of a client without the hook. \
-     A server that only the hook guards has no pins, no rules for resources and prompts, and no masks for its errors.";
+     A server that only the hook guards has no pins, and no rules for resources and prompts. \
+     Masks are promised only for servers that start through `wrap`, because a client does not show its hook every result.";
+/// How long a call that has run against a denial is reported.
+const DISOBEDIENCE_MS: u64 = 7 * 24 * 3_600_000;
 
 /// What keeps each client's hook from running.
 pub(super) struct Hooks {
@@ -42,6 +57,15 @@ pub(crate) struct ClientGuard {
     /// Why not all are guarded, and what to do.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub why: Option<String>,
+    /// The hook may guard more than this says.
+    #[serde(skip)]
+    is_unconfirmed: bool,
+    /// When the hook has last run before a call, to within a minute.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    hook_last_ran: Option<String>,
+    /// Sentences on what the hook has observed, and on what weakens it.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub notes: Vec<String>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]
@@ -53,21 +77,29 @@ pub(crate) enum Guarded {
 }
 
 impl Hooks {
-    pub(super) fn read() -> Self {
-        let mut settings = HookSettings::default();
+    /// `projects` are those that it will be asked about.
+    pub(super) fn read(projects: &[PathBuf]) -> Self {
         Self {
             gaps: HookClient::all()
-                .map(|own| (own, settings.gap(own)))
+                .map(|own| (own, HookSettings::gap(own)))
                 .collect(),
-            settings: settings.into(),
+            settings: HookSettings::new(projects).into(),
         }
     }
 
-    /// Takes the settings that a plan will write.
+    /// Takes the other settings that a plan will write.
     pub(super) fn foresee(&mut self, client: HookClient, settings: &Value) {
+        let gap = if client.habits().reviews_hooks {
+            Some(HookGap::Unreviewed)
+        } else {
+            HookSettings::gap_in(client, settings)
+        };
         self.gaps.retain(|(own, _)| *own != client);
-        self.gaps
-            .push((client, self.settings.get_mut().gap_in(client, settings)));
+        self.gaps.push((client, gap));
+    }
+
+    pub(super) fn may_be_trusted(&mut self, client: HookClient) -> bool {
+        self.gap(client) != Some(&HookGap::Absent) && self.settings.get_mut().may_be_trusted(client)
     }
 
     /// What is wrong with the hook itself.
@@ -84,15 +116,40 @@ impl Hooks {
     fn gap_at(&self, client: HookClient, project: Option<&Path>) -> Option<HookGap> {
         let own = self.gap(client).cloned();
         let main = project.map(|own| Project::at(own).folder_in_clone);
-        own.or_else(|| {
-            self.settings
-                .borrow_mut()
-                .switch(client, project, main.as_deref())
+        let mut settings = self.settings.borrow_mut();
+        let gap = settings.gap_at(client, own, project, main.as_deref());
+        if !matches!(gap, None | Some(HookGap::Unconfirmed)) {
+            return gap;
+        }
+        let seen = observations(client);
+        if seen
+            .disobeyed
+            .is_some_and(|(_, moment)| moment.has_present_settings(client))
+        {
+            return Some(HookGap::Disobeyed);
+        }
+        gap.filter(|_| {
+            !seen
+                .last_run
+                .is_some_and(|own| own.has_present_settings(client))
         })
     }
 
+    /// Whether nothing is known to keep the hook from running. A client that reviews hooks skips
+    /// one by default.
     pub(super) fn is_active(&self, app: App, project: Option<&Path>) -> bool {
-        HookClient::of(app).is_some_and(|client| self.gap_at(client, project).is_none())
+        HookClient::of(app).is_some_and(|client| match self.gap_at(client, project) {
+            None => true,
+            Some(gap) => gap == HookGap::Unconfirmed && !client.habits().reviews_hooks,
+        })
+    }
+
+    /// Whether the hook lacks at most its user's review, which is a passing state.
+    pub(super) fn will_be_active(&self, app: App, project: Option<&Path>) -> bool {
+        HookClient::of(app).is_some_and(|client| {
+            let gap = self.gap_at(client, project);
+            matches!(gap, None | Some(HookGap::Unconfirmed | HookGap::Unreviewed))
+        })
     }
 
     /// Notes which of the servers that do not start through Tollgate are guarded all the same.
@@ -156,11 +213,20 @@ impl Hooks {
                     project: project.map(Path::to_owned),
                     guarded,
                     servers,
-                    why: client.zip(gap).map(|(client, gap)| explained(client, &gap)),
+                    is_unconfirmed: gap == Some(HookGap::Unconfirmed),
+                    why: client
+                        .zip(gap)
+                        .map(|(client, gap)| texts::of_gap(client, &gap)),
+                    hook_last_ran: None,
+                    notes: Vec::new(),
                 }
             };
             let usual = client.and_then(|own| self.gap_at(own, None));
-            all.push(guard(None, usual.clone()));
+            let mut everywhere = guard(None, usual.clone());
+            if let Some(client) = client {
+                self.add_notes(client, &projects, &mut everywhere);
+            }
+            all.push(everywhere);
             for project in &projects {
                 let gap = client.and_then(|own| self.gap_at(own, Some(project)));
                 if gap != usual {
@@ -169,6 +235,35 @@ impl Hooks {
             }
         }
         all
+    }
+
+    fn add_notes(&self, client: HookClient, projects: &BTreeSet<&PathBuf>, to: &mut ClientGuard) {
+        let Some((_, form)) = HookSettings::installed(client) else {
+            return;
+        };
+        let seen = observations(client);
+        to.hook_last_ran = seen.last_run.map(|own| rfc3339(own.unix_ms));
+        to.notes.push(match &to.hook_last_ran {
+            Some(time) => format!("Its hook last ran at {time}."),
+            None => "Its hook has never been seen to run.".to_owned(),
+        });
+        if let Some((call, moment)) = seen.disobeyed {
+            let time = rfc3339(moment.unix_ms);
+            to.notes.push(format!(
+                "It ran `{call}` at {time} although its hook had denied that."
+            ));
+        }
+        if form == CommandForm::First {
+            to.notes.push(texts::of_first_command(client));
+        }
+        let home = std::env::home_dir();
+        let mut settings = self.settings.borrow_mut();
+        let rivals: BTreeSet<_> = home
+            .iter()
+            .chain(projects.iter().copied())
+            .flat_map(|own| settings.rivals(client, own, own))
+            .collect();
+        to.notes.extend(rivals.iter().map(texts::of_rival));
     }
 
     /// A sentence or two on what is not guarded even so.
@@ -181,47 +276,39 @@ impl Hooks {
     }
 }
 
-fn explained(client: HookClient, gap: &HookGap) -> String {
-    let file = shown(&client.settings());
-    match gap {
-        HookGap::Absent => {
-            "it has no hook: `tollgate protect --hooks` guards all its MCP tools".to_owned()
-        }
-        HookGap::Unreadable(why) => {
-            format!("it cannot read the hooks in {file}, so correct that: {why}")
-        }
-        HookGap::Ignored => format!(
-            "it ignores {file} and the hook in it because of a mistake there: `claude doctor` names it"
-        ),
-        HookGap::ProgramTooOld(program) => format!(
-            "its hook starts {program}, which is too old, so its MCP calls are denied: run `tollgate protect`"
-        ),
-        HookGap::Edited => format!("its hook in {file} was changed: run `tollgate protect`"),
-        HookGap::ProgramGone(program) => {
-            format!(
-                "its hook starts {program}, which is gone, so its MCP calls are denied: run `tollgate protect`"
-            )
-        }
-        HookGap::Unreviewed => {
-            "its hook waits for your review: start `codex`, and trust Tollgate's two hooks"
-                .to_owned()
-        }
-        HookGap::TurnedOff { file, key } => {
-            format!("`{key}` in {} turns its hook off: remove that", shown(file))
-        }
-    }
+/// What the hook has seen, without a disobedience that is long past.
+fn observations(client: HookClient) -> Observations {
+    let mut seen = Observations::of(client);
+    let now_ms = clock::now().unix_ms;
+    seen.disobeyed
+        .take_if(|(_, moment)| moment.unix_ms + DISOBEDIENCE_MS < now_ms);
+    seen
 }
 
 impl ClientGuard {
+    /// Its sentence, and below it its notes.
+    pub(crate) fn lines(&self) -> impl Iterator<Item = String> {
+        let notes = self.notes.iter().map(|note| format!("  {note}"));
+        [self.to_string()].into_iter().chain(notes)
+    }
+
     /// What is guarded, without the client's name.
     pub(crate) fn extent(&self) -> String {
+        let known = if self.is_unconfirmed {
+            "known to be "
+        } else {
+            ""
+        };
         match self.guarded {
             Guarded::All => "all its MCP tools are guarded".to_owned(),
             Guarded::Some => {
                 let names: Vec<_> = self.servers.iter().map(String::as_str).collect();
-                format!("only these servers are guarded: {}", names.join(", "))
+                format!(
+                    "only these servers are {known}guarded: {}",
+                    names.join(", ")
+                )
             }
-            Guarded::None => "none of its MCP tools is guarded".to_owned(),
+            Guarded::None => format!("none of its MCP tools is {known}guarded"),
         }
     }
 }

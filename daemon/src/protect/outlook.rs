@@ -149,7 +149,7 @@ impl ProtectedServer {
     }
 }
 
-fn tools_in(pins: &PinStore) -> anyhow::Result<Vec<Tool>> {
+pub(super) fn tools_in(pins: &PinStore) -> anyhow::Result<Vec<Tool>> {
     let (document, _) = block_on(pins.read(""))?.map_err(|why| anyhow!(why))?;
     ensure!(
         document.has_pins(),

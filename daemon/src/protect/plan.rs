@@ -18,7 +18,7 @@ use crate::client_files::{
     document::Document,
     edit::{self, Replacements},
     git,
-    hooks::HookClient,
+    hooks::{HookClient, ResultForm},
     is_in_cache,
 };
 use anyhow::{Context as _, bail, ensure};
@@ -122,8 +122,15 @@ impl Plan {
     ) -> anyhow::Result<()> {
         let mut decisions = survey.decide(file);
         let project = file.origin.is_of_project.then_some(&*file.origin.base);
-        let is_hooked = hooks.is_active(file.origin.app, project);
+        let app = file.origin.app;
+        let is_hooked = hooks.will_be_active(app, project);
         if request.spares_tracked && is_hooked && git::is_tracked(&real_path(&file.path)) {
+            let form = HookClient::of(app).map(|own| own.habits().result_form);
+            let of_scripts = if form == Some(ResultForm::WholeOrFailure) {
+                ", and under the hook a masked result ends the agent's script"
+            } else {
+                ""
+            };
             let is_spared = |own: &&mut Decision<'_>| {
                 own.new.is_some()
                     && entry::identity_in(&own.entry.value).is_none()
@@ -132,9 +139,16 @@ impl Plan {
             for decision in decisions.iter_mut().filter(is_spared) {
                 decision.new = None;
                 decision.row.leave(format!(
-                    "git tracks its file, which therefore stays as it is: `tollgate protect {}` rewrites it all the same",
+                    "git tracks its file, which therefore stays as it is. Masks are promised only through `wrap`{of_scripts}: \
+                     `tollgate protect {}` rewrites the file all the same",
                     shown(&file.path)
                 ));
+                if !hooks.is_active(app, project) {
+                    decision.row.state = State::Hooked;
+                    let row = &decision.row;
+                    self.awaiting_review
+                        .push(format!("{} ({})", row.title(), row.client));
+                }
             }
         }
         let replacements = Vec::from_iter(
@@ -154,7 +168,7 @@ impl Plan {
             if let Some(why) = failure.as_ref().filter(|_| new.is_some()) {
                 row.leave(format!("{} cannot be changed: {why:#}", shown(&file.path)));
             }
-            if row.state != State::NotProtected {
+            if !matches!(row.state, State::NotProtected | State::Hooked) {
                 let located = LocatedEntry::new(file, entry, new.as_ref().unwrap_or(&entry.value))?;
                 let name = &located.identity.name;
                 if entry::identity(file, entry).name.as_ref() != Some(name) {

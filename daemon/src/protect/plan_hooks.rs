@@ -4,14 +4,14 @@ use super::{Plan, Request, discovery::ClientFiles, guards::Hooks, program::Progr
 use crate::{
     client_files::{
         changes::{Access, ensure_replaceable},
-        hooks::{self, HookClient},
+        hooks::{self, CommandForm, HookClient},
         read,
-        startup::HookGap,
+        startup::{HookGap, HookSettings},
     },
     hash::fingerprint,
 };
 use anyhow::{Context as _, ensure};
-use serde_json::{Value, json};
+use serde_json::json;
 use std::{
     collections::BTreeSet,
     path::{Path, PathBuf},
@@ -45,9 +45,8 @@ pub(super) fn hook_files(all: bool) -> Vec<(HookClient, PathBuf)> {
 
 /// The user's clients that could have the hook, and lack it.
 pub(crate) fn clients_without_hook() -> Vec<&'static str> {
-    let hooks = Hooks::read();
     let lacking = HookClient::all()
-        .filter(|own| own.is_present() && hooks.gap(*own) == Some(&HookGap::Absent));
+        .filter(|own| own.is_present() && HookSettings::gap(*own) == Some(HookGap::Absent));
     lacking.map(HookClient::name).collect()
 }
 
@@ -60,7 +59,7 @@ impl Plan {
         files: &ClientFiles,
         program: &Program,
     ) -> anyhow::Result<Hooks> {
-        let mut all = Hooks::read();
+        let mut all = Hooks::read(&files.folders);
         let is_used = |client: &HookClient| {
             client.is_present()
                 || files
@@ -77,27 +76,46 @@ impl Plan {
                 all.gap(client),
                 Some(HookGap::Edited | HookGap::ProgramGone(_) | HookGap::ProgramTooOld(_))
             );
-            if request.installs_hooks || is_broken && request.files.is_empty() {
-                let settings = self.install(client, program);
-                all.foresee(
-                    client,
-                    &settings.with_context(|| {
+            let (path, form) = HookSettings::installed(client).unzip();
+            let is_weak = form == Some(CommandForm::First) && client.habits().needs_exit_status;
+            // The settings are shared with another machine, and the command finds Tollgate here too.
+            let is_shared = !is_broken && path.is_some_and(|own| !Path::new(&own).exists());
+            let needs_mending = (is_broken || is_weak) && request.files.is_empty();
+            if needs_mending || request.installs_hooks && !is_shared {
+                self.install(client, program, request, &mut all)
+                    .with_context(|| {
                         format!("{} cannot take the hook", shown(&client.settings()))
-                    })?,
-                );
+                    })?;
             }
         }
         Ok(all)
     }
 
-    fn install(&mut self, client: HookClient, program: &Program) -> anyhow::Result<Value> {
+    fn install(
+        &mut self,
+        client: HookClient,
+        program: &Program,
+        request: &Request,
+        all: &mut Hooks,
+    ) -> anyhow::Result<()> {
         let path = client.settings();
         let text = read(&path)?.unwrap_or_default();
         let present = client.accept(&text)?;
         let settings = client.with_hook(present.clone(), &program.path)?;
         if settings == present {
-            return Ok(settings);
+            return Ok(());
         }
+        if !request.replaces_trusted_hook && all.may_be_trusted(client) {
+            self.kept_hook = Some(client.name());
+            self.remarks.push(format!(
+                "warning: the hook in {} keeps its command, because {} would skip a new one until you trust that: \
+                 `tollgate protect --hooks` in a terminal offers to replace it",
+                shown(&path),
+                client.name()
+            ));
+            return Ok(());
+        }
+        all.foresee(client, &settings);
         if hooks::installed_program(&present).is_none() {
             undo::keep(note_path(&path, ORIGINAL)?, &text, &mut self.changes);
             let place = path.to_string_lossy();
@@ -110,8 +128,7 @@ impl Plan {
             ));
         }
         let new = hooks::text_like(&text, &settings);
-        self.write_settings(client, path, text, new)?;
-        Ok(settings)
+        self.write_settings(client, path, text, new)
     }
 
     /// Settings that have not changed otherwise get their first text back.
@@ -125,10 +142,12 @@ impl Plan {
         if hooks::installed_program(&present).is_none() {
             return Ok(());
         }
-        if client == HookClient::Codex && hooks::precedes_others(&present) {
+        if client.habits().reviews_hooks && hooks::precedes_others(&present) {
             self.remarks.push(format!(
-                "warning: your own hooks in {} move up, and Codex then skips them: start `codex`, and trust them again",
-                shown(&path)
+                "warning: your own hooks in {} move up, and {} then skips them: start `{}`, and trust them again",
+                shown(&path),
+                client.name(),
+                client.habits().program
             ));
         }
         let rest = hooks::without_hook(present);

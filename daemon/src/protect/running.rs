@@ -22,6 +22,7 @@ use std::{
     io::Write as _,
     path::{Path, PathBuf},
     process,
+    time::SystemTime,
 };
 use sysinfo::{Pid, ProcessRefreshKind, ProcessesToUpdate, System, UpdateKind};
 
@@ -45,6 +46,9 @@ pub(super) struct RunningWrap {
     /// Its state directory, and the fingerprint of its pins there.
     pub state: PathBuf,
     pub command: String,
+    /// When it has written this.
+    #[serde(skip)]
+    pub started: Option<SystemTime>,
 }
 
 /// The file of this process. It counts until it is dropped, or the process is killed.
@@ -96,6 +100,7 @@ impl RunningWrap {
             folder: super::located::working_directory(),
             state,
             command: command.to_owned(),
+            started: None,
         }
     }
 }
@@ -123,13 +128,15 @@ pub(super) fn all() -> BTreeMap<u32, Option<RunningWrap>> {
                 return None;
             }
         }
+        let started = path.metadata().and_then(|own| own.modified()).ok();
         let file = StateFile {
             path,
             version_max: VERSION,
             bytes_max: 64 << 10,
             without_it: "and restart its client",
         };
-        Some((id, file.read().ok().flatten()))
+        let wrap = file.read().ok().flatten();
+        Some((id, wrap.map(|own| RunningWrap { started, ..own })))
     });
     living.collect()
 }

@@ -67,7 +67,7 @@ pub(crate) fn coverage(checks: WrapChecks) -> anyhow::Result<Coverage> {
     for row in rows.iter_mut().filter(|row| row.state == State::New) {
         row.leave(remedy_by_name(&row.file));
     }
-    let hooks = Hooks::read();
+    let hooks = Hooks::read(&files.folders);
     hooks.cover(&mut rows, &files);
     let mut coverage = Coverage {
         clients: hooks.guards(&rows, &files.folders),

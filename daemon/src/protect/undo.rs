@@ -23,7 +23,12 @@ use crate::{
 };
 use anyhow::Context as _;
 use serde_json::Value;
-use std::{collections::BTreeSet, fs, path::PathBuf};
+use std::{
+    collections::BTreeSet,
+    fs,
+    path::{Path, PathBuf},
+    time::SystemTime,
+};
 
 /// The copy of a file with each entry as it was before it was protected. The number is the version
 /// of this format.
@@ -31,9 +36,15 @@ const ORIGINAL: &str = "original-1";
 /// The copy of a file as it was before its last undo.
 const BEFORE_UNDO: &str = "before-undo";
 
-fn copy_path(file: &Document, extension: &str) -> anyhow::Result<PathBuf> {
-    let name = fingerprint(&dunce::canonicalize(&file.path)?.to_string_lossy());
+fn copy_path(file: &Path, extension: &str) -> anyhow::Result<PathBuf> {
+    let name = fingerprint(&dunce::canonicalize(file)?.to_string_lossy());
     Ok(folder()?.join(format!("{name}.{extension}")))
+}
+
+/// When `protect` has last rewritten a file. The file's own time also moves when its client writes.
+pub(super) fn last_rewrite(file: &Path) -> Option<SystemTime> {
+    let copy = copy_path(file, ORIGINAL).ok()?;
+    copy.metadata().ok()?.modified().ok()
 }
 
 /// The folder of the copies. Every run of `protect` makes it, even one that can protect nothing.
@@ -47,7 +58,7 @@ pub(super) fn keep(path: PathBuf, text: &str, changes: &mut Changes) {
 }
 
 fn original(file: &Document) -> anyhow::Result<Option<Document>> {
-    let path = copy_path(file, ORIGINAL)?;
+    let path = copy_path(&file.path, ORIGINAL)?;
     let original = read(&path)?.map(|text| file.with_text(&text));
     original
         .transpose()
@@ -64,7 +75,7 @@ pub(super) fn keep_original(file: &Document, changes: &mut Changes) -> anyhow::R
         Some(earlier) => edit::restore_some(file, &earlier, is_protected)?,
         None => file.text.clone(),
     };
-    keep(copy_path(file, ORIGINAL)?, &text, changes);
+    keep(copy_path(&file.path, ORIGINAL)?, &text, changes);
     Ok(())
 }
 
@@ -119,7 +130,7 @@ pub(super) fn plan(args: &Request) -> anyhow::Result<Plan> {
             plan.has_failed = true;
         }
     }
-    if !args.files.is_empty() && Hooks::read().is_any_installed() {
+    if !args.files.is_empty() && Hooks::read(&[]).is_any_installed() {
         plan.remarks.push("the hook stays, and judges the calls of these servers: --undo without a file removes it".to_owned());
     }
     let servers = plan.registry.iter().flat_map(|own| &own.servers);
@@ -185,7 +196,11 @@ impl Plan {
             text = edit::restore_some(&file.with_text(&text)?, original, is_protected)?;
         }
         if text != file.text && self.servers.iter().any(|row| row.file == file.path) {
-            keep(copy_path(file, BEFORE_UNDO)?, &file.text, &mut self.changes);
+            keep(
+                copy_path(&file.path, BEFORE_UNDO)?,
+                &file.text,
+                &mut self.changes,
+            );
             self.changes.file(
                 dunce::canonicalize(&file.path)?,
                 text,
@@ -216,7 +231,7 @@ fn with_url(file: &Document, now: &Entry, was: Option<&Entry>) -> Option<Value> 
         ))
     };
     was.and_then(restored).or_else(|| {
-        let copies = fs::read_dir(copy_path(file, ORIGINAL).ok()?.parent()?).ok()?;
+        let copies = fs::read_dir(copy_path(&file.path, ORIGINAL).ok()?.parent()?).ok()?;
         let paths = copies.flatten().map(|copy| copy.path());
         let paths = paths.filter(|path| path.extension().is_some_and(|own| own == ORIGINAL));
         let copies = paths.filter_map(|path| file.with_text(&read(&path).ok()??).ok());

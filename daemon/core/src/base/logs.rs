@@ -5,6 +5,7 @@ use anyhow::Context as _;
 use std::{
     fmt::{Debug, Display},
     io::Write as _,
+    sync::atomic::{AtomicBool, Ordering},
 };
 use tracing::{Event, Level, Metadata, field::Field};
 use tracing_subscriber::{EnvFilter, filter::LevelFilter};
@@ -41,8 +42,19 @@ pub fn init(settings: &LogSettings) -> anyhow::Result<()> {
     Ok(())
 }
 
+static IS_USER_AWAY: AtomicBool = AtomicBool::new(false);
+
+/// Silences [`tell_user`] in a process whose standard error an agent reads. Those lines have the
+/// commands that approve a call.
+pub fn stop_telling_user() {
+    IS_USER_AWAY.store(true, Ordering::Relaxed);
+}
+
 /// Writes a line to standard error, which the client of `wrap` or `connect` keeps as its server's log, or has closed.
 pub fn tell_user(message: impl Display) {
+    if IS_USER_AWAY.load(Ordering::Relaxed) {
+        return;
+    }
     let line = format!(
         "tollgate: {}\n",
         proto::printable::line(&message.to_string())

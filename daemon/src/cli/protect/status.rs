@@ -8,7 +8,8 @@ use proto::{policy::outlook::ServerOutlook, printable};
 
 pub(in crate::cli) fn protection_text(status: &Protection) -> String {
     let clients = status.coverage.clients.iter();
-    let clients: String = clients.map(|own| plain(&own.to_string()) + "\n").collect();
+    let lines = clients.flat_map(|own| own.lines());
+    let clients: String = lines.map(|line| plain(&line) + "\n").collect();
     let mut parts = vec![clients, protected_text(status), unprotected_text(status)];
     parts.retain(|part| !part.is_empty());
     if !status.exceptions.is_empty() {

@@ -31,15 +31,8 @@ pub(super) const SYSTEM: &[&str] = &[
 
 pub(super) fn read(launch: &mut Launch, reader: &mut Reader) {
     let folder = launch.folder.clone();
-    // In each list of files, the one that wins comes first.
-    let mut managed_files = places::of_system(SYSTEM, "managed-settings.json");
-    managed_files.extend(places::of_system(SYSTEM, "managed-settings.d/*.json"));
-    managed_files.reverse();
-    let mut own_files = vec![
-        joined(&folder, CLAUDE_LOCAL_SETTINGS),
-        joined(&folder, CLAUDE_SETTINGS),
-    ];
-    own_files.extend(places::in_home(CLAUDE_SETTINGS));
+    let managed_files = managed_settings();
+    let own_files = own_settings(Some(&folder), None);
     let managed = reader.lists(launch, managed_files.clone());
     let settings = [managed.clone(), reader.lists(launch, own_files)].concat();
     let variables = Variables::of(&settings);
@@ -126,6 +119,63 @@ pub(super) fn read(launch: &mut Launch, reader: &mut Reader) {
     });
 }
 
+/// The administrator's files. The one that wins comes first, here and in [`own_settings`].
+pub(super) fn managed_settings() -> Vec<PathBuf> {
+    let mut files = places::of_system(SYSTEM, "managed-settings.json");
+    files.extend(places::of_system(SYSTEM, "managed-settings.d/*.json"));
+    files.extend(places::in_home(".claude/remote-settings.json"));
+    files.reverse();
+    files
+}
+
+/// Whether an administrator has delivered settings by a profile of macOS, which is not read here.
+pub(super) fn has_managed_profile() -> bool {
+    let folder = Path::new("/Library/Managed Preferences");
+    let profiles = ["", "*/"].map(|user| format!("{user}com.anthropic.claudecode.plist"));
+    let mut paths = profiles.iter().flat_map(|own| places::below(folder, own));
+    paths.any(|path| path.exists())
+}
+
+/// `main` is the project in the main worktree, whose personal settings apply in the others too.
+pub(super) fn own_settings(project: Option<&Path>, main: Option<&Path>) -> Vec<PathBuf> {
+    let personal = main.into_iter().chain(project);
+    let personal = personal.map(|own| joined(own, CLAUDE_LOCAL_SETTINGS));
+    let shared = project.map(|own| joined(own, CLAUDE_SETTINGS));
+    let of_user = places::in_home(CLAUDE_SETTINGS);
+    personal.chain(shared).chain(of_user).collect()
+}
+
+/// The files that may have hooks: these settings, and those of the plugins that they leave on.
+pub(super) fn hook_files(reader: &mut Reader, mut files: Vec<PathBuf>, at: &Path) -> Vec<PathBuf> {
+    let settings = reader.settings(APP, files.clone());
+    let named = Variables::of(&settings).fill(&format!("${{{PLUGIN_DIRS_VARIABLE}:-}}"));
+    let mut roots = [named_roots(&named), skill_roots(at)].concat();
+    let installed = installed_plugins(reader);
+    for (id, copies) in members(&installed["plugins"]) {
+        if switch_of(&settings, id) != Some(&Value::Bool(false)) {
+            let paths = items(copies).filter_map(|copy| copy["installPath"].as_str());
+            roots.extend(paths.map(PathBuf::from));
+        }
+    }
+    for root in roots {
+        let manifest = reader.first(APP, vec![manifest_of(&root)]);
+        let declared = items(&manifest["hooks"]).chain([&manifest["hooks"]]);
+        let paths = declared.filter_map(Value::as_str);
+        files.extend(
+            paths
+                .chain(["hooks/hooks.json"])
+                .map(|own| joined(&root, own)),
+        );
+        files.push(manifest_of(&root));
+    }
+    files
+}
+
+fn installed_plugins(reader: &mut Reader) -> Rc<Value> {
+    let list = format!("{CLAUDE_PLUGINS}/installed_plugins.json");
+    reader.first(APP, places::in_home(&list))
+}
+
 fn manifest_of(root: &Path) -> PathBuf {
     joined(root, MANIFESTS[0])
 }
@@ -178,10 +228,7 @@ fn switch_of<'s>(settings: &'s [Rc<Value>], plugin: &str) -> Option<&'s Value> {
 }
 
 fn add_plugins(launch: &mut Launch, reader: &mut Reader, settings: &[Rc<Value>]) {
-    let installed = reader.first(
-        APP,
-        places::in_home(&format!("{CLAUDE_PLUGINS}/installed_plugins.json")),
-    );
+    let installed = installed_plugins(reader);
     let markets = reader.first(
         APP,
         places::in_home(&format!("{CLAUDE_PLUGINS}/known_marketplaces.json")),

@@ -2,26 +2,23 @@
 
 use super::{
     claude_code, codex,
-    reader::{Reader, items},
-    settings::{CLAUDE_LOCAL_SETTINGS, CLAUDE_SETTINGS},
+    reader::{Reader, has, items},
 };
-use crate::{
-    client_files::{
-        clients::App,
-        document::members,
-        hooks::{self, HookClient},
-        origin::{self, is_same, joined},
-        places, probe, read,
-    },
-    hash::sha256,
+use crate::client_files::{
+    clients::App,
+    document::members,
+    hooks::{self, CommandForm, Confirmation, HookClient},
+    origin::{self, is_same},
+    places, probe, read,
 };
-use serde_json::{Value, json};
+use serde_json::Value;
 use std::{
+    cell::OnceCell,
     collections::BTreeSet,
     path::{Path, PathBuf},
 };
 
-/// Why a client's hook does not run.
+/// Why a client's hook does not run, or is not known to.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum HookGap {
     Absent,
@@ -36,54 +33,126 @@ pub(crate) enum HookGap {
     ProgramTooOld(String),
     /// Codex skips a hook until its user has trusted and enabled it.
     Unreviewed,
+    /// The client does not list the hook, and gives these reasons.
+    Unlisted(String),
+    /// Nothing is known to be wrong, but the client cannot be asked.
+    Unconfirmed,
+    /// The client has made a call that the hook had denied.
+    Disobeyed,
     TurnedOff {
         file: PathBuf,
         key: &'static str,
     },
 }
 
-/// Reads each file once, however many projects it is asked about.
+/// Reads each file once, and asks each client once, however many projects it is asked about.
 #[derive(Default)]
-pub(crate) struct HookSettings(Reader);
+pub(crate) struct HookSettings {
+    pub(super) reader: Reader,
+    /// The home, and then the projects.
+    folders: Vec<PathBuf>,
+    lists: OnceCell<Option<Value>>,
+}
 
 impl HookSettings {
+    pub(crate) fn new(projects: &[PathBuf]) -> Self {
+        let home = std::env::home_dir();
+        Self {
+            folders: home.iter().chain(projects).cloned().collect(),
+            ..Self::default()
+        }
+    }
+
     /// What keeps the hook in the user's settings from running anywhere.
-    pub(crate) fn gap(&mut self, client: HookClient) -> Option<HookGap> {
-        let text = read(&client.settings());
-        match text.and_then(|text| client.accept(&text.unwrap_or_default())) {
-            Ok(settings) => self.gap_in(client, &settings),
+    pub(crate) fn gap(client: HookClient) -> Option<HookGap> {
+        match accepted_settings(client) {
+            Ok(settings) => Self::gap_in(client, &settings),
             Err(why) => Some(HookGap::Unreadable(format!("{why:#}"))),
         }
     }
 
     /// The same for settings that may not be written yet.
-    pub(crate) fn gap_in(&mut self, client: HookClient, settings: &Value) -> Option<HookGap> {
+    pub(crate) fn gap_in(client: HookClient, settings: &Value) -> Option<HookGap> {
         let Some(program) = hooks::installed_program(settings) else {
             return Some(HookGap::Absent);
         };
-        if !Path::new(&program).is_file() {
-            return Some(HookGap::ProgramGone(program));
+        let Some(form) = client.form_in(settings, &program) else {
+            return Some(HookGap::Edited);
+        };
+        if !client.can_run(form, &program) {
+            return Some(if Path::new(&program).is_file() {
+                HookGap::ProgramTooOld(program)
+            } else {
+                HookGap::ProgramGone(program)
+            });
         }
-        if !probe::has_hook_command(&program) {
-            return Some(HookGap::ProgramTooOld(program));
+        match client.habits().confirmation {
+            // Such a client is asked about each project.
+            Confirmation::HookList => Some(HookGap::Unconfirmed),
+            Confirmation::SettingsCopy => match probe::claude_code_accepts(settings) {
+                Some(false) => Some(HookGap::Ignored),
+                Some(true) if !claude_code::has_managed_profile() => None,
+                Some(true) | None => Some(HookGap::Unconfirmed),
+            },
         }
-        let mut is_reviewed = true;
-        for &(event, phase) in client.events() {
-            let group = client.group(phase, &program);
-            let Some(place) = items(&settings["hooks"][event]).position(|own| *own == group) else {
-                return Some(HookGap::Edited);
-            };
-            is_reviewed &= client != HookClient::Codex || self.is_reviewed(event, place, group);
-        }
-        if client == HookClient::ClaudeCode && probe::claude_code_ignores(settings) {
-            return Some(HookGap::Ignored);
-        }
-        (!is_reviewed).then_some(HookGap::Unreviewed)
     }
 
-    /// The setting that turns all hooks off in a project, or else outside any. `main` is the same
-    /// project in the main worktree, whose personal settings Claude Code applies in the others too.
-    pub(crate) fn switch(
+    /// The program of the installed hook, and the form of its command.
+    pub(crate) fn installed(client: HookClient) -> Option<(String, CommandForm)> {
+        let settings = accepted_settings(client).ok()?;
+        let program = hooks::installed_program(&settings)?;
+        let form = client.form_in(&settings, &program)?;
+        Some((program, form))
+    }
+
+    /// What keeps the hook from running in a project, or else outside any. `own` is the gap in the
+    /// user's settings, and `main` is the same project in the main worktree.
+    pub(crate) fn gap_at(
+        &mut self,
+        client: HookClient,
+        own: Option<HookGap>,
+        project: Option<&Path>,
+        main: Option<&Path>,
+    ) -> Option<HookGap> {
+        if !matches!(own, None | Some(HookGap::Unconfirmed)) {
+            return own;
+        }
+        let gap = match self.list(client, project) {
+            Some(list) => Some(gap_in_list(client, list)?),
+            None => own,
+        };
+        self.switch(client, project, main).or(gap)
+    }
+
+    /// Whether a new command could turn off a hook that the client runs now.
+    pub(crate) fn may_be_trusted(&mut self, client: HookClient) -> bool {
+        let is_trusted = |own: &&Value| own["trustStatus"] == "trusted";
+        let listed = self.list(client, None).map(own_handlers);
+        match listed.filter(|own| !own.is_empty()) {
+            Some(own) => own.iter().any(is_trusted),
+            None => {
+                let config = self.reader.first(client.app(), vec![codex_config()]);
+                client.habits().reviews_hooks && !config["hooks"]["state"].is_null()
+            }
+        }
+    }
+
+    /// What the client says of its hooks in a project, if it can be asked for that.
+    fn list(&self, client: HookClient, project: Option<&Path>) -> Option<&Value> {
+        if client.habits().confirmation != Confirmation::HookList {
+            return None;
+        }
+        let lists = self.lists.get_or_init(|| {
+            let text = |path: PathBuf| read(&path).ok().flatten().unwrap_or_default();
+            let settings = [client.settings(), codex_config()].map(text);
+            probe::codex_hooks(&self.folders, &settings)
+        });
+        let at = self.folders.iter().position(|own| Some(&**own) == project);
+        lists.as_ref()?.get(at.unwrap_or(0))
+    }
+
+    /// The setting that turns all hooks off in a project, or else outside any.
+    fn switch(
         &mut self,
         client: HookClient,
         project: Option<&Path>,
@@ -91,25 +160,13 @@ impl HookSettings {
     ) -> Option<HookGap> {
         let app = client.app();
         // In each list of files, the one that wins comes first.
-        let (managed, own, lock, switches): (_, _, _, &[_]) = match client {
-            HookClient::ClaudeCode => {
-                let mut managed = places::of_system(claude_code::SYSTEM, "managed-settings.json");
-                managed.extend(places::of_system(
-                    claude_code::SYSTEM,
-                    "managed-settings.d/*.json",
-                ));
-                managed.reverse();
-                let personal = main.into_iter().chain(project);
-                let personal = personal.map(|own| joined(own, CLAUDE_LOCAL_SETTINGS));
-                let shared = project.map(|own| joined(own, CLAUDE_SETTINGS));
-                let own: Vec<_> = personal.chain(shared).chain([client.settings()]).collect();
-                (
-                    managed,
-                    own,
-                    "allowManagedHooksOnly",
-                    &[("disableAllHooks", true), ("env.CLAUDE_CODE_SIMPLE", true)],
-                )
-            }
+        let (managed, own, locks, switches): (_, _, &[_], &[_]) = match client {
+            HookClient::ClaudeCode => (
+                claude_code::managed_settings(),
+                claude_code::own_settings(project, main),
+                &["allowManagedHooksOnly", "strictPluginOnlyCustomization"],
+                &[("disableAllHooks", true), ("env.CLAUDE_CODE_SIMPLE", true)],
+            ),
             HookClient::Codex => {
                 let system = |name| places::of_system(codex::SYSTEM, name);
                 let managed = [system("requirements.toml"), system("managed_config.toml")].concat();
@@ -121,57 +178,63 @@ impl HookSettings {
                 own.extend(origin::user_files(app).into_iter().rev());
                 own.extend(system("config.toml"));
                 let switches = &[("features.hooks", false), ("features.codex_hooks", false)];
-                (managed, own, "allow_managed_hooks_only", switches)
+                (managed, own, &["allow_managed_hooks_only"], switches)
             }
         };
         let mut setting = |files: &[PathBuf], key: &'static str, off: bool| {
             let (file, value) = files.iter().find_map(|file| {
-                let content = self.0.first(app, vec![file.clone()]);
+                let content = self.reader.first(app, vec![file.clone()]);
                 let value = key.split('.').fold(&*content, |own, part| &own[part]);
                 let of_variable = |text: &str| !["", "0", "false"].contains(&text);
-                let value = value.as_bool().or(value.as_str().map(of_variable))?;
+                let of_list = value.as_array().map(|_| has(value, "hooks"));
+                let of_text = value.as_str().map(of_variable);
+                let value = value.as_bool().or(of_text).or(of_list)?;
                 // A file that Claude Code ignores cannot turn hooks on again.
-                let is_ignored =
-                    app == App::ClaudeCode && value != off && probe::claude_code_ignores(&content);
+                let is_ignored = client.habits().confirmation == Confirmation::SettingsCopy
+                    && value != off
+                    && probe::claude_code_accepts(&content) == Some(false);
                 (!is_ignored).then(|| (file.clone(), value))
             })?;
             (value == off).then_some(HookGap::TurnedOff { file, key })
         };
         let all = [&managed[..], &own].concat();
-        let locked = setting(&managed, lock, true);
+        let locked = locks.iter().find_map(|key| setting(&managed, key, true));
         locked.or_else(|| {
             switches
                 .iter()
                 .find_map(|&(key, off)| setting(&all, key, off))
         })
     }
+}
 
-    /// Codex keeps a hash of each hook that its user has trusted (openai/codex, in codex-rs:
-    /// hooks/src/engine/discovery.rs). If that changes, a hook counts as not reviewed.
-    fn is_reviewed(&mut self, event: &str, place: usize, mut group: Value) -> bool {
-        let event = event.replace("ToolUse", "_tool_use").to_lowercase();
-        group["event_name"] = json!(event);
-        group["hooks"][0]["async"] = json!(false);
-        group.sort_all_objects();
-        let digest = sha256(group.to_string().as_bytes());
-        let digest: String = digest.iter().map(|byte| format!("{byte:02x}")).collect();
-        let file = HookClient::Codex.settings();
-        let config = self
-            .0
-            .first(App::Codex, vec![file.with_file_name("config.toml")]);
-        members(&config["hooks"]["state"]).any(|(key, state)| {
-            let path = key.strip_suffix(&format!(":{event}:{place}:0"));
-            path.is_some_and(|path| is_same(path.as_ref(), &file))
-                && state["trusted_hash"] == format!("sha256:{digest}")
-                && state["enabled"] != false
-        })
+fn accepted_settings(client: HookClient) -> anyhow::Result<Value> {
+    client.accept(&read(&client.settings())?.unwrap_or_default())
+}
+
+fn gap_in_list(client: HookClient, list: &Value) -> Option<HookGap> {
+    let handlers = own_handlers(list);
+    if handlers.len() < client.habits().events.len() {
+        let all = items(&list["errors"]).chain(items(&list["warnings"]));
+        let texts = all.filter_map(|own| own.as_str().or(own["message"].as_str()));
+        return Some(HookGap::Unlisted(texts.collect::<Vec<_>>().join("; ")));
     }
+    let runs = |own: &&Value| own["enabled"] == true && own["trustStatus"] == "trusted";
+    (!handlers.iter().all(runs)).then_some(HookGap::Unreviewed)
+}
+
+/// Tollgate's handlers in the user's settings, among those that a client lists.
+fn own_handlers(list: &Value) -> Vec<&Value> {
+    let is_own = |own: &&Value| own["source"] == "user" && hooks::program_of_handler(own).is_some();
+    items(&list["hooks"]).filter(is_own).collect()
+}
+
+fn codex_config() -> PathBuf {
+    HookClient::Codex.settings().with_file_name("config.toml")
 }
 
 /// Whether Codex reads the file of a project, which its user may trust under any of these paths.
 pub(crate) fn codex_trusts(folders: &[&Path]) -> bool {
-    let config = HookClient::Codex.settings().with_file_name("config.toml");
-    let config = Reader::default().first(App::Codex, vec![config]);
+    let config = Reader::default().first(App::Codex, vec![codex_config()]);
     let level = folders.iter().find_map(|folder| {
         let mut projects = members(&config["projects"]);
         let (_, project) = projects.find(|(path, _)| is_same(path.as_ref(), folder))?;

@@ -99,6 +99,7 @@ fn clients_card(clients: &[GuardedClient]) -> Markup {
                         span.call.muted.small {
                             (ui::text(&words::capital(&client.extent))) "."
                             @if let Some(why) = &client.why { " " (ui::message(&words::capital(why))) "." }
+                            @for note in &client.notes { " " (ui::message(&ui::text(note))) }
                         }
                     }
                     span.nowrap { (ui::state(tone, word)) }

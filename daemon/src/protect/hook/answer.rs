@@ -1,7 +1,7 @@
 //! What the hook prints. It never says "allow", which would skip the client's own question.
 
 use crate::{
-    client_files::hooks::{HookClient, Phase},
+    client_files::hooks::{HookClient, Phase, ResultForm},
     wrap::hook::Judgement,
 };
 use proto::printable;
@@ -11,11 +11,27 @@ use serde_json::{Value, json};
 const HAS_RUN: &str = "The call has run. Tollgate has masked or cut its result, which follows.";
 const NO_TEXT: &str = "[Tollgate has left out a part of this result that is not text.]";
 
-pub(super) fn before(judgement: Judgement) -> Option<Value> {
+pub(crate) struct Answer {
+    pub json: Value,
+    /// This text on standard error, with exit status 2, means the same to the client.
+    pub objection: Option<String>,
+}
+
+pub(super) fn before(judgement: Judgement) -> Option<Answer> {
     match judgement {
         Judgement::Pass => None,
-        Judgement::Ask(question) => Some(decision("ask", &question)),
-        Judgement::Deny(why) => Some(decision("deny", &why)),
+        Judgement::Ask(question) => Some(Answer {
+            json: decision("ask", &question),
+            objection: None,
+        }),
+        Judgement::Deny(why) => Some(denial(&why)),
+    }
+}
+
+fn denial(why: &str) -> Answer {
+    Answer {
+        json: decision("deny", why),
+        objection: Some(printable::lines(why).to_string()),
     }
 }
 
@@ -28,13 +44,16 @@ fn decision(word: &str, reason: &str) -> Value {
 }
 
 /// Gives the agent this result in the place of its server's.
-pub(super) fn replacing(client: HookClient, result: &Value) -> Value {
-    match client {
-        HookClient::ClaudeCode => json!({ "hookSpecificOutput": {
-            "hookEventName": "PostToolUse",
-            "updatedToolOutput": result["content"],
-        } }),
-        HookClient::Codex => {
+pub(super) fn replacing(client: HookClient, result: &Value) -> Answer {
+    match client.habits().result_form {
+        ResultForm::Content => Answer {
+            json: json!({ "hookSpecificOutput": {
+                "hookEventName": "PostToolUse",
+                "updatedToolOutput": result["content"],
+            } }),
+            objection: None,
+        },
+        ResultForm::WholeOrFailure => {
             let blocks = result["content"].as_array().into_iter().flatten();
             let texts = blocks.map(|own| own["text"].as_str().or(own["resource"]["text"].as_str()));
             let mut parts: Vec<_> = texts.map(|own| own.unwrap_or(NO_TEXT).to_owned()).collect();
@@ -47,19 +66,22 @@ pub(super) fn replacing(client: HookClient, result: &Value) -> Value {
             if result["isError"] != true {
                 parts.insert(0, HAS_RUN.to_owned());
             }
-            json!({ "decision": "block", "reason": parts.join("\n") })
+            let reason = parts.join("\n");
+            Answer {
+                json: json!({ "decision": "block", "reason": reason }),
+                objection: Some(reason),
+            }
         }
     }
 }
 
 /// Denies a call that could not be judged, or withholds a result that could not be searched.
-pub(crate) fn refusal(client: HookClient, phase: Phase, why: &str) -> Value {
+pub(crate) fn refusal(client: HookClient, phase: Phase, why: &str) -> Answer {
     let why = proto::grant::without_tokens(why);
     match phase {
-        Phase::Before => decision(
-            "deny",
-            &format!("Tollgate cannot judge this call, so it is denied: {why}"),
-        ),
+        Phase::Before => denial(&format!(
+            "Tollgate cannot judge this call, so it is denied: {why}"
+        )),
         Phase::After => {
             let text = format!(
                 "The call has run, but Tollgate cannot search its result, and withholds it: {why}"

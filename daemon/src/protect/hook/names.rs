@@ -2,15 +2,17 @@
 //! rejects, so a rule for `delete-file` must be found for a call of `delete_file`.
 
 use crate::client_files::hooks::HookClient;
-use anyhow::ensure;
+use anyhow::Context as _;
 use proto::policy::{Glob, Loaded};
+use std::collections::BTreeSet;
 
 /// What stands between the names of a server and its tool.
 const SEPARATOR: &str = "__";
 const CODEX_HASH_DIGITS: usize = 12;
 
 pub(super) fn spelled(client: HookClient, name: &str) -> String {
-    let stays = |c: char| c.is_ascii_alphanumeric() || c == '-' && client == HookClient::ClaudeCode;
+    let kept = client.habits().kept_in_names;
+    let stays = |c: char| c.is_ascii_alphanumeric() || kept.contains(c);
     name.replace(|c| !stays(c), "_")
 }
 
@@ -47,68 +49,106 @@ pub(super) fn split<'a>(
     parts.filter(|(server, tool)| !server.is_empty() && !tool.is_empty())
 }
 
-/// The name under which these policies know a reported tool.
-pub(super) fn of_tool(
-    client: HookClient,
-    reported: &str,
-    policies: &[Loaded],
-) -> anyhow::Result<String> {
-    let patterns = policies.iter().flat_map(|own| {
+/// The names and globs of tools in these policies.
+pub(super) fn patterns(policies: &[Loaded]) -> impl Iterator<Item = &str> {
+    policies.iter().flat_map(|own| {
         let policy = &own.policy;
         let hidden = policy.hide.iter().map(|own| &*own.name);
         let rated = policy.risks.iter().map(|own| &*own.name);
         hidden
             .chain(rated)
             .chain(policy.tools.iter().map(|own| &*own.name))
-    });
-    as_in_patterns(client, reported, patterns)
+    })
 }
 
-/// Spells a name so that it matches every pattern which it can mean.
-fn as_in_patterns<'p>(
-    client: HookClient,
-    reported: &str,
-    patterns: impl Iterator<Item = &'p str>,
-) -> anyhow::Result<String> {
-    let mut name = reported.to_owned();
-    let mut meant = Vec::new();
-    for pattern in patterns {
-        if let Some(own) = as_in_pattern(client, reported, pattern) {
-            let both = name.chars().zip(own.chars());
-            name = both
-                .map(|(known, new)| if known == '_' { new } else { known })
-                .collect();
-            meant.push(pattern);
+/// A tool as its client reports it.
+pub(super) struct ReportedTool<'a> {
+    pub client: HookClient,
+    pub server: &'a str,
+    pub name: &'a str,
+}
+
+/// Whether a rule would apply to the next call of a tool that the hook has recorded by this name.
+pub(super) fn can_mean(client: HookClient, server: &str, recorded: &str, rule: &str) -> bool {
+    let name = &spelled(client, recorded);
+    let tool = ReportedTool {
+        client,
+        server,
+        name,
+    };
+    let mut readings = tool.readings().into_iter();
+    readings.any(|reading| tool.as_in_pattern(&reading, rule).is_some())
+}
+
+impl ReportedTool<'_> {
+    fn is_of_connector(&self) -> bool {
+        self.client.habits().server_of_connectors == Some(self.server)
+    }
+
+    /// What its server may call it, in the client's spelling, the likeliest first. A connector's
+    /// `mail_send` is reported as `mail__send`, and rules may have been written for either.
+    fn readings(&self) -> Vec<String> {
+        if !self.is_of_connector() {
+            return vec![self.name.to_owned()];
         }
+        let name = self.name.to_ascii_lowercase();
+        vec![name.replacen(SEPARATOR, "_", 1), name]
     }
-    ensure!(
-        meant
-            .iter()
-            .all(|pattern| Glob::new(pattern).matches(&name)),
-        "its client calls the tool `{reported}`, which the policy spells in several ways ({}): keep only one",
-        meant.join(", ")
-    );
-    Ok(name)
-}
 
-/// The reported name with the pattern's own characters, if it matches the spelled pattern.
-fn as_in_pattern(client: HookClient, reported: &str, pattern: &str) -> Option<String> {
-    let last = pattern.matches('*').count();
-    let mut name = String::new();
-    let mut rest = reported;
-    for (index, piece) in pattern.split('*').enumerate() {
-        let wanted = spelled(client, piece);
-        let (skipped, after) = if index == 0 {
-            ("", rest.strip_prefix(&wanted)?)
-        } else if index == last {
-            (rest.strip_suffix(&wanted)?, "")
-        } else {
-            rest.split_once(&wanted)?
-        };
-        name.extend([skipped, piece]);
-        rest = after;
+    /// Spells its name so that it matches every pattern which it can mean. The first of the
+    /// `preferred` names that does so is taken.
+    pub(super) fn name_under<'p>(
+        &self,
+        patterns: impl Iterator<Item = &'p str>,
+        preferred: impl IntoIterator<Item = &'p str>,
+    ) -> anyhow::Result<String> {
+        let readings = self.readings();
+        let mut names = readings.clone();
+        let mut meant = BTreeSet::new();
+        for pattern in patterns {
+            for (reading, name) in readings.iter().zip(&mut names) {
+                if let Some(own) = self.as_in_pattern(reading, pattern) {
+                    let all = reading.chars().zip(name.chars()).zip(own.chars());
+                    *name = all
+                        .map(|((plain, known), new)| if known == plain { new } else { known })
+                        .collect();
+                    meant.insert(pattern);
+                }
+            }
+        }
+        let mut all = preferred.into_iter().map(str::to_owned).chain(names);
+        let found = all.find(|name| meant.iter().all(|own| Glob::new(own).matches(name)));
+        found.with_context(|| {
+            format!(
+                "its client calls the tool `{}`, which the policy spells in several ways ({}): keep only one",
+                self.name,
+                meant.into_iter().collect::<Vec<_>>().join(", ")
+            )
+        })
     }
-    rest.is_empty().then_some(name)
+
+    /// A reading with the pattern's own characters, if it matches the spelled pattern.
+    fn as_in_pattern(&self, reading: &str, pattern: &str) -> Option<String> {
+        let last = pattern.matches('*').count();
+        let mut name = String::new();
+        let mut rest = reading;
+        for (index, piece) in pattern.split('*').enumerate() {
+            let mut wanted = spelled(self.client, piece);
+            if self.is_of_connector() {
+                wanted.make_ascii_lowercase();
+            }
+            let (skipped, after) = if index == 0 {
+                ("", rest.strip_prefix(&wanted)?)
+            } else if index == last {
+                (rest.strip_suffix(&wanted)?, "")
+            } else {
+                rest.split_once(&wanted)?
+            };
+            name.extend([skipped, piece]);
+            rest = after;
+        }
+        rest.is_empty().then_some(name)
+    }
 }
 
 #[cfg(test)]
@@ -116,11 +156,28 @@ mod tests {
     use super::*;
     use HookClient::{ClaudeCode, Codex};
 
+    fn name_under(client: HookClient, server: &str, name: &str, rules: &[&str]) -> Option<String> {
+        let tool = ReportedTool {
+            client,
+            server,
+            name,
+        };
+        tool.name_under(rules.iter().copied(), []).ok()
+    }
+
+    #[test]
+    fn a_connectors_tool_has_the_name_that_its_server_gives_it() {
+        let of = |rules| name_under(Codex, "codex_apps", "my_mail__send_all", rules);
+        assert_eq!(of(&[]).unwrap(), "my_mail_send_all");
+        assert_eq!(of(&["My Mail.send_*"]).unwrap(), "My Mail.send_all");
+        assert_eq!(of(&["my_mail__*", "*_all"]).unwrap(), "my_mail__send_all");
+        assert_eq!(of(&["my_mail__*", "my_mail_send_all"]), None);
+        assert_eq!(name_under(Codex, "db", "a__b", &["a_b"]).unwrap(), "a__b");
+    }
+
     #[test]
     fn a_tool_gets_the_spelling_of_the_rules_that_can_mean_it() {
-        let of = |client, name, patterns: &[&'static str]| {
-            as_in_patterns(client, name, patterns.iter().copied()).ok()
-        };
+        let of = |client, name, patterns: &[&'static str]| name_under(client, "db", name, patterns);
         assert_eq!(
             of(
                 Codex,

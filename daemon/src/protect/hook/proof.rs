@@ -1,7 +1,8 @@
 //! Finds out whether a `wrap` will judge a call, so that the hook need not.
 //!
-//! A file that says "protected" proves nothing, since the client may have read it before that, or
-//! another one. Only a living wrap of the same client does. In doubt, both judge the call.
+//! That takes two proofs. A wrap of the same client must live, since the client may have read its
+//! file before that was protected. And the present entries must all lead to that wrap, since a
+//! process can outlive its session. In doubt, both judge the call.
 
 use super::{
     names::{spelled, tool_at},
@@ -22,21 +23,22 @@ use std::{process, thread, time::Duration};
 /// A wrap stores a list after its client has got it, so a quick call can come first.
 const LIST_POLLS: usize = 50;
 const LIST_POLL: Duration = Duration::from_millis(20);
+/// Some file systems tell the time of a file no more exactly than this.
+const FILE_TIME_PRECISION: Duration = Duration::from_secs(1);
 
-pub(super) fn is_judged_by_wrap(report: &Report<'_>) -> bool {
+pub(super) fn is_judged_by_wrap(report: &Report<'_>, server: &HookedServer) -> bool {
     let described = running::all()
         .into_iter()
         .filter_map(|(id, wrap)| Some((id, wrap?)));
     let mut named: Vec<_> = described
+        .filter(|(_, wrap)| server.leads_to(&wrap.id) && may_be_of_session(wrap, report, server))
         .filter_map(|(id, wrap)| Some((id, tool_of(&wrap, report)?, wrap)))
         .collect();
     let Some(mut processes) = named.first().and_then(|_| Processes::new()) else {
         return false;
     };
     let client = processes.client_of(process::id());
-    named.retain(|(id, _, wrap)| {
-        client.is_some() && processes.client_of(*id) == client && serves_folder(wrap, report)
-    });
+    named.retain(|(id, ..)| client.is_some() && processes.client_of(*id) == client);
     let is_listed = || {
         named
             .iter()
@@ -68,12 +70,17 @@ fn tool_of<'r>(wrap: &RunningWrap, report: &'r Report<'_>) -> Option<&'r str> {
         .find_map(|name| tool_at(report.client, name, &report.name))
 }
 
-/// One process of Codex can work in several folders, and starts servers for each. An entry with a
-/// `cwd` starts elsewhere, so it counts where it is the only one of its name.
-fn serves_folder(wrap: &RunningWrap, report: &Report<'_>) -> bool {
-    report.client == HookClient::ClaudeCode
+/// A session starts its own servers, in its own folder, from the files as they are when it begins.
+/// An entry with a `cwd` starts elsewhere, so it counts where it is the only one of its name.
+fn may_be_of_session(wrap: &RunningWrap, report: &Report<'_>, server: &HookedServer) -> bool {
+    let Some(started) = wrap.started else {
+        return false;
+    };
+    let began = report.session_start().unwrap_or(started);
+    let is_in_folder = !report.client.habits().shares_process
         || wrap.folder == report.folder
-        || HookedServer::of_call(report).is_ok_and(|(server, _)| server.has_only_entry(&wrap.id))
+        || server.has_only_entry(&wrap.id);
+    is_in_folder && began <= started + FILE_TIME_PRECISION && !server.is_rewritten_since(began)
 }
 
 fn lists(wrap: &RunningWrap, client: HookClient, tool: &str) -> bool {

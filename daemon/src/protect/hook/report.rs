@@ -1,28 +1,23 @@
 //! What a client tells its hook about a call.
 
 use crate::{
-    client_files::hooks::{HookClient, TOOL_PREFIX},
+    client_files::hooks::{HookClient, ResultForm, TOOL_PREFIX},
     limiter::ReportedCallId,
     protect::repository::real_path,
 };
 use anyhow::{Context as _, ensure};
 use serde::{Deserialize, de::IgnoredAny};
 use serde_json::value::RawValue;
-use std::{env, path::PathBuf};
+use std::{
+    env,
+    path::PathBuf,
+    time::{Duration, SystemTime, UNIX_EPOCH},
+};
 
 /// Longest message of a client, bytes. It is that of a message under `wrap`.
 pub(crate) const INPUT_BYTES_MAX: usize = 64 << 20;
 /// Longest name or id in it, bytes.
 const NAME_BYTES_MAX: usize = 512;
-/// The permission modes in which Claude Code has been seen to put a hook's question to its user.
-const ASKING_MODES: [&str; 6] = [
-    "default",
-    "acceptEdits",
-    "plan",
-    "auto",
-    "dontAsk",
-    "bypassPermissions",
-];
 
 #[derive(Deserialize)]
 struct Input<'a> {
@@ -119,15 +114,16 @@ impl<'a> Report<'a> {
                 .all(|text| text.len() <= NAME_BYTES_MAX),
             "a name or an id in the client's message has more than {NAME_BYTES_MAX} bytes"
         );
-        let variable = |name| {
-            env::var_os(name).filter(|own| client == HookClient::ClaudeCode && !own.is_empty())
-        };
-        // Claude Code's `cwd` follows its shell.
-        let folder = variable("CLAUDE_PROJECT_DIR")
-            .map(PathBuf::from)
-            .or(input.cwd);
+        let habits = client.habits();
+        let variable = |name| env::var_os(name).filter(|own| !own.is_empty());
+        let project = habits.project_variable.and_then(variable);
+        let folder = project.map(PathBuf::from).or(input.cwd);
         let folder = folder.filter(|own| own.is_absolute());
-        let is_attended = variable("CLAUDE_CODE_SESSION_ATTENDED").is_some_and(|own| own == "1");
+        let mode = input.permission_mode.unwrap_or_default();
+        let can_ask = habits.questions.as_ref().is_some_and(|own| {
+            variable(own.attended_variable).is_some_and(|value| value == "1")
+                && own.permission_modes.contains(&&*mode)
+        });
         Ok(Some(Self {
             client,
             name: name.to_owned(),
@@ -139,21 +135,35 @@ impl<'a> Report<'a> {
             id,
             folder: real_path(&folder.context("the client's message has no absolute `cwd`")?),
             transcript: input.transcript_path,
-            can_ask: is_attended
-                && input
-                    .permission_mode
-                    .is_some_and(|own| ASKING_MODES.contains(&&*own)),
+            can_ask,
         }))
+    }
+
+    /// When the session has begun, if its client's process has several. Codex's id of a session is
+    /// a UUID of version 7, which begins with that time. Its transcript appears only with a prompt.
+    pub(super) fn session_start(&self) -> Option<SystemTime> {
+        if !self.client.habits().shares_process {
+            return None;
+        }
+        let of_id = match self.id.session.split('-').collect::<Vec<_>>()[..] {
+            [high, low, version, _, _] if version.starts_with('7') => {
+                u64::from_str_radix(&format!("{high}{low}"), 16).ok()
+            }
+            _ => None,
+        };
+        let of_id = of_id.and_then(|ms| UNIX_EPOCH.checked_add(Duration::from_millis(ms)));
+        of_id.or_else(|| self.transcript.as_ref()?.metadata().ok()?.created().ok())
     }
 
     /// The JSON of the call's result in the form of MCP. Claude Code reports only the content, or
     /// the text of structured content. `None`: the call has failed.
     pub(super) fn result(&self) -> Option<String> {
         let json = self.response?.get();
+        let is_whole = self.client.habits().result_form == ResultForm::WholeOrFailure;
         Some(match json.as_bytes().first() {
             Some(b'[') => format!(r#"{{"content":{json}}}"#),
             Some(b'"') => format!(r#"{{"content":[{{"type":"text","text":{json}}}]}}"#),
-            Some(b'{') if self.client == HookClient::Codex => json.to_owned(),
+            Some(b'{') if is_whole => json.to_owned(),
             _ => serde_json::json!({ "content": [{ "type": "text", "text": json }] }).to_string(),
         })
     }

@@ -2,11 +2,13 @@
 //! a text that names this file. The agent is told to read it, so the masks must reach it.
 
 use super::{INPUT_BYTES_MAX, report::Report};
-use crate::wrap::hook::screen;
+use crate::wrap::hook::{screen, screens};
 use anyhow::{Context as _, ensure};
 use proto::policy::Policy;
 use serde_json::{Value, json};
 use std::{collections::BTreeSet, fs};
+
+const FOLDER: &str = "/tool-results/";
 
 /// Screens the files that a result names, in their places. Returns the notes for the agent.
 pub(super) fn screen_files(
@@ -16,9 +18,17 @@ pub(super) fn screen_files(
     result: &str,
 ) -> anyhow::Result<Vec<Value>> {
     let mut notes = Vec::new();
-    // The text may be a server's, so it can name only files of this session.
-    let folder = format!("{}/tool-results/", report.id.session);
-    for name in names_behind(&folder, result) {
+    if !screens(policy, tool) {
+        return Ok(notes);
+    }
+    // The text may be a server's, so only files of this session are changed.
+    let folder = format!("{}{FOLDER}", report.id.session);
+    let names = names_behind(&folder, result);
+    ensure!(
+        names == names_behind(FOLDER, result),
+        "its client has saved it outside this session's folder: ask for a smaller result"
+    );
+    for name in names {
         let unreadable = "its client has saved it to a file that cannot be read";
         let transcript = report.transcript.as_ref().context(unreadable)?;
         let path = transcript.with_file_name(&folder).join(name);

@@ -9,7 +9,6 @@ use crate::{
         app::{self, TRANSPORT_KEYS},
         hooks::HookClient,
         origin,
-        startup::codex_trusts,
     },
     protect::{
         discovery, entry,
@@ -18,10 +17,10 @@ use crate::{
         repository::{Project, real_path},
         running::Processes,
         server::{EntryLocation, ProtectedServer, StartPlace, StartedSetup, Target},
-        shown,
+        shown, undo,
     },
 };
-use anyhow::{Context as _, ensure};
+use anyhow::Context as _;
 use serde::Serialize;
 use serde_json::json;
 use std::{
@@ -36,7 +35,9 @@ const START_PRECISION_S: u64 = 2;
 
 pub(in crate::protect) struct HookedServer {
     client: HookClient,
-    name: String,
+    pub(super) name: String,
+    /// The client has shortened a name of the call, or has added a hash to it.
+    pub(super) is_renamed: bool,
     /// What the client has said of a server that is no entry of a file, such as a plugin's.
     source: Option<String>,
     folder: PathBuf,
@@ -96,12 +97,8 @@ impl HookedServer {
             .filter(|file| !user_files.contains(file))
             .filter_map(|file| Some((unix_s(file.metadata().ok()?.modified().ok()?), file)))
             .max()?;
-        // One process of Codex has many sessions, and each reads the files anew.
-        let transcript = report.transcript.as_ref();
-        let transcript = transcript.filter(|_| self.client == HookClient::Codex);
-        let session_s = transcript.and_then(|own| own.metadata().ok()?.created().ok());
         let started_s = Processes::new()?.start_of_own_client()?;
-        let read_s = started_s.max(session_s.map_or(0, unix_s));
+        let read_s = started_s.max(report.session_start().map_or(0, unix_s));
         (written_s > read_s + START_PRECISION_S).then_some(EntryDoubt::Changed(file, read_s))
     }
 
@@ -133,16 +130,11 @@ impl HookedServer {
             .map(|own| &*own.name);
         let mut known = written.chain(listed.iter().map(|own| &*own.name));
         let (name, tool) = names::split(client, &report.name, known.clone()).context(unreadable)?;
-        let is_renamed = names::ends_with_hash(tool)
+        let has_hash = names::ends_with_hash(tool)
             || names::ends_with_hash(name) && known.all(|own| own != name);
-        ensure!(
-            client != HookClient::Codex || !is_renamed,
-            "Codex has shortened its name or added a hash, so no rule can be found for it: give its server a short name that differs from others in more than punctuation, and run `tollgate protect`"
-        );
-        Ok((
-            Self::among(&files, client, name, &report.folder),
-            tool.to_owned(),
-        ))
+        let mut server = Self::among(&files, client, name, &report.folder);
+        server.is_renamed = has_hash && client.habits().adds_hashes;
+        Ok((server, tool.to_owned()))
     }
 
     pub(in crate::protect) fn find(
@@ -193,8 +185,8 @@ impl HookedServer {
         }
         entries.sort_by_key(|own| own.project.is_none());
         let is_ignored = |own: &LocatedEntry| {
-            let project = own.project.as_ref().filter(|_| client == HookClient::Codex);
-            project.is_some_and(|own| !codex_trusts(&[&own.folder, &own.clone]))
+            let project = own.project.as_ref();
+            project.is_some_and(|own| !(client.habits().reads_project)(&[&own.folder, &own.clone]))
         };
         let unreadable = files.unreadable.first();
         let doubt = unreadable.map(|own| EntryDoubt::Unreadable(own.path.clone()));
@@ -205,6 +197,7 @@ impl HookedServer {
         Self {
             client,
             name: name.to_owned(),
+            is_renamed: false,
             source: None,
             folder: folder.to_owned(),
             entries,
@@ -222,8 +215,18 @@ impl HookedServer {
         self.are_all_entries(|own| entry::identity_in(&own.value).is_some())
     }
 
+    /// Whether it starts through `wrap` whichever entry wins, and one entry has this id.
+    pub(super) fn leads_to(&self, id: &str) -> bool {
+        self.is_rewritten() && self.entries.iter().any(|own| own.identity.id == id)
+    }
+
+    pub(super) fn is_rewritten_since(&self, time: SystemTime) -> bool {
+        let mut files = self.entries.iter().map(|own| &own.location.file);
+        files.any(|file| undo::last_rewrite(file) > Some(time))
+    }
+
     pub(super) fn has_only_entry(&self, id: &str) -> bool {
-        self.is_rewritten() && self.are_all_entries(|own| own.identity.id == id)
+        self.are_all_entries(|own| own.identity.id == id)
     }
 
     /// An entry that only adds settings to another, as Codex allows, does not count.

@@ -1,6 +1,8 @@
 //! `tollgate status` without a gateway: what is protected, what is not, and every exception.
 
-use crate::protect::{Coverage, ProtectedServer, WrapChecks, coverage, rules::BaselineFile};
+use crate::protect::{
+    Coverage, ProtectedServer, WrapChecks, coverage, hook::near_rules, rules::BaselineFile,
+};
 use proto::policy::outlook::ListedException;
 use serde::Serialize;
 
@@ -42,6 +44,8 @@ impl Protection {
             if has_entry && status.usable(server.present_policy()).is_none() {
                 continue;
             }
+            let near = status.usable(near_rules(&server)).unwrap_or_default();
+            status.coverage.warnings.extend(near);
             for exception in status.usable(server.exceptions()).unwrap_or_default() {
                 let server = title.clone();
                 status

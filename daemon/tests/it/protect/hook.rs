@@ -1,12 +1,17 @@
 //! `tollgate hook` (docs/src/hook.md).
 
 mod calls;
+mod claims;
+mod command;
 mod once;
 mod settings;
 mod stored;
 
 use serde_json::{Value, json};
-use support::setups::protect::{Laptop, SHOP, demo_entry};
+use support::setups::{
+    hooks::Verdict,
+    protect::{Laptop, SHOP, demo_entry},
+};
 
 const PLUGIN: (&str, &str) = ("plugin", "plugin:shop:till");
 const TILL: &str = "home/.config/tollgate/policies/till@user.yaml";
@@ -21,6 +26,12 @@ fn hooked() -> Laptop {
 
 fn allowing(rules: &str) -> String {
     format!("version: \"1\"\ndefault: allow\n{rules}\n")
+}
+
+/// Lets Claude Code run its hook once. No client is in the PATH to confirm the hook otherwise.
+fn make_a_call(laptop: &Laptop) {
+    let call = laptop.claude_call("home/shop", PLUGIN, "list_orders");
+    assert_eq!(call.before(), Verdict::Runs);
 }
 
 fn status(laptop: &Laptop) -> Value {

@@ -1,6 +1,6 @@
-//! A week in which the user's client runs its hooks. After each [`Step`] every server of the open
-//! client is called. Each call must be judged and recorded once, unless `status` has said
-//! beforehand that it is not guarded, or that the client must be restarted.
+//! A week in which the user's client runs its hooks. After each [`Step`] every server of every open
+//! window is called. Each call must be judged while the client runs hooks, and `status` must say
+//! whether it does. Only a doubt about an entry lets both the hook and a `wrap` judge a call.
 
 use super::machine::Machine;
 use serde_json::{Value, json};
@@ -8,7 +8,7 @@ use std::{collections::BTreeSet, fs};
 use support::{
     piped::Piped,
     setups::{
-        hooks::{CLAUDE_SETTINGS, Verdict},
+        hooks::{CLAUDE_SETTINGS, CODEX_HOOKS, HookedCall, Verdict, codex_session},
         rules::code,
     },
 };
@@ -18,30 +18,51 @@ const SERVER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/system/week/ser
 const SHOP: &str = "home/shop";
 /// The user hides this tool of each server, in her own rules or in those of the project.
 const HIDDEN: &str = "add_tag";
+const CODEX_SWITCH: &str = "features.hooks = false\n";
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Client {
+    ClaudeCode,
+    Codex,
+}
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Step {
     Protect,
     Restart,
+    /// The window starts its servers anew, and the earlier wraps live on.
+    Reconnect,
+    /// Codex's windows share one process. Claude Code has no such step.
+    OpenSecondWindow,
     Stash,
+    PopStash,
     OpenNewWorktree,
     PullNamesake,
     AddPlugin,
     AddConnector,
     SwitchHooks,
+    /// The user's shell begins or ceases to print a line. Only Codex runs hooks in that shell.
+    SwitchGreeting,
+    /// Somebody else's hook approves whatever the client would ask its user.
+    AddApprover,
     Upgrade,
 }
 
 /// How often each step is taken in a week.
-const STEPS: [(Step, usize); 9] = [
+const STEPS: [(Step, usize); 14] = [
     (Step::Protect, 2),
-    (Step::Restart, 3),
+    (Step::Restart, 2),
+    (Step::Reconnect, 3),
+    (Step::OpenSecondWindow, 2),
     (Step::Stash, 2),
-    (Step::OpenNewWorktree, 2),
+    (Step::PopStash, 1),
+    (Step::OpenNewWorktree, 1),
     (Step::PullNamesake, 1),
     (Step::AddPlugin, 1),
     (Step::AddConnector, 1),
     (Step::SwitchHooks, 2),
+    (Step::SwitchGreeting, 1),
+    (Step::AddApprover, 1),
     (Step::Upgrade, 1),
 ];
 
@@ -53,58 +74,98 @@ enum Judge {
     Nobody,
 }
 
-/// A server as the open client has started it.
+/// A server as a window has started it.
 struct Started {
     source: &'static str,
     name: String,
     wrap: Option<Piped>,
 }
 
+struct Window {
+    session: String,
+    servers: Vec<Started>,
+    /// A file of servers has been written since the client has read it.
+    is_stale: bool,
+}
+
 struct Week {
+    client: Client,
     machine: Machine,
     folder: String,
-    servers: Vec<Started>,
+    windows: Vec<Window>,
+    /// The servers that no window uses any more, and that the client has not ended.
+    leftovers: Vec<Started>,
     /// The plugins and connectors, which no file of servers has.
     others: Vec<(&'static str, &'static str)>,
+    has_greeting: bool,
+    has_approver: bool,
     steps: Vec<Step>,
     judges: BTreeSet<Judge>,
 }
 
-fn file_with(names: &[&str]) -> String {
-    let entry = json!({ "command": "sh", "args": [SERVER] });
-    let entries: serde_json::Map<_, _> = names
-        .iter()
-        .map(|name| ((*name).to_owned(), entry.clone()))
-        .collect();
-    json!({ "mcpServers": entries }).to_string()
+impl Client {
+    fn user_file(self) -> &'static str {
+        match self {
+            Self::ClaudeCode => "home/.claude.json",
+            Self::Codex => "home/.codex/config.toml",
+        }
+    }
+
+    fn project_file(self) -> &'static str {
+        match self {
+            Self::ClaudeCode => ".mcp.json",
+            Self::Codex => ".codex/config.toml",
+        }
+    }
+
+    fn file_with(self, names: &[&str]) -> String {
+        let entry = json!({ "command": "sh", "args": [SERVER] });
+        let named = |name: &&str| ((*name).to_owned(), entry.clone());
+        let entries: serde_json::Map<_, _> = names.iter().map(named).collect();
+        let table = |name| format!("[mcp_servers.{name}]\ncommand = 'sh'\nargs = ['{SERVER}']\n");
+        match self {
+            Self::ClaudeCode => json!({ "mcpServers": entries }).to_string(),
+            Self::Codex => names.iter().map(table).collect(),
+        }
+    }
 }
 
 impl Week {
     /// She protects her own server and her project's, and does not commit the project's file.
-    fn begin() -> Self {
+    fn begin(client: Client) -> Self {
         let machine = Machine::new();
-        machine.write("home/.claude.json", &file_with(&["memory"]));
-        machine.write("home/shop/.mcp.json", &file_with(&["notes"]));
+        let mut own = client.file_with(&["memory"]);
+        if client == Client::Codex {
+            let shop = machine.path(SHOP);
+            own += &format!("[projects.'{shop}']\ntrust_level = 'trusted'\n");
+        }
+        machine.write(client.user_file(), &own);
+        let shared = format!("{SHOP}/{}", client.project_file());
+        machine.write(&shared, &client.file_with(&["notes"]));
         machine.git(SHOP, &["init"]);
-        machine.commit(SHOP);
+        machine.commit_file(SHOP, client.project_file());
         machine.protect("--yes --hooks").unwrap();
-        for label in [
-            "memory@user",
-            "notes@shop",
-            "till@user",
-            "claude-ai-Mail@user",
+        for (label, hidden) in [
+            ("memory@user", HIDDEN),
+            ("notes@shop", HIDDEN),
+            ("till@user", HIDDEN),
+            ("claude-ai-Mail@user", HIDDEN),
+            ("codex_apps@user", &format!("mail_{HIDDEN}")),
         ] {
-            let policy = format!("version: \"1\"\ndefault: allow\nhide: [{HIDDEN}]\n");
             machine.write(
                 &format!("home/.config/tollgate/policies/{label}.yaml"),
-                &policy,
+                &format!("version: \"1\"\ndefault: allow\nhide: [{hidden}]\n"),
             );
         }
         let mut week = Self {
+            client,
             machine,
             folder: SHOP.to_owned(),
-            servers: Vec::new(),
+            windows: Vec::new(),
+            leftovers: Vec::new(),
             others: Vec::new(),
+            has_greeting: false,
+            has_approver: false,
             steps: Vec::new(),
             judges: BTreeSet::new(),
         };
@@ -112,62 +173,141 @@ impl Week {
         week
     }
 
-    /// A project's entry takes the place of the user's of that name.
-    fn restart(&mut self) {
-        for wrap in self.servers.drain(..).filter_map(|own| own.wrap) {
-            wrap.finish();
-        }
-        for (source, file) in [
-            ("project", format!("{}/.mcp.json", self.folder)),
-            ("user", "home/.claude.json".to_owned()),
-        ] {
-            for (name, entry) in self.machine.json(&file)["mcpServers"].as_object().unwrap() {
-                if self.servers.iter().any(|own| own.name == *name) {
-                    continue;
-                }
-                let wrap = (entry["command"] != "sh").then(|| {
-                    let mut wrap = self.machine.start_entry(&self.folder, entry).initialized();
-                    wrap.request("tools/list", &json!({}));
-                    wrap
-                });
-                self.servers.push(Started {
-                    source,
-                    name: name.clone(),
-                    wrap,
-                });
-            }
-        }
-        self.others
-            .clone()
-            .into_iter()
-            .for_each(|other| self.start_other(other));
+    fn project_file(&self) -> String {
+        format!("{}/{}", self.folder, self.client.project_file())
     }
 
-    fn start_other(&mut self, (source, name): (&'static str, &str)) {
-        self.servers.push(Started {
-            source,
-            name: name.to_owned(),
-            wrap: None,
+    /// The present entries with their scopes. A project's come first.
+    fn entries(&self) -> Vec<(&'static str, String, Value)> {
+        let mut all = Vec::new();
+        let user_file = self.client.user_file().to_owned();
+        for (source, file) in [("project", self.project_file()), ("user", user_file)] {
+            let entries = match self.client {
+                Client::ClaudeCode => self.machine.json(&file)["mcpServers"].take(),
+                Client::Codex => {
+                    let text = self.machine.read(&file);
+                    toml_edit::de::from_str::<Value>(&text).unwrap()["mcp_servers"].take()
+                }
+            };
+            let entries = entries.as_object().unwrap().clone();
+            all.extend(entries.into_iter().map(|(name, own)| (source, name, own)));
+        }
+        all
+    }
+
+    fn restart(&mut self) {
+        self.close_windows(0);
+        for wrap in self.leftovers.drain(..).filter_map(|own| own.wrap) {
+            wrap.finish();
+        }
+        self.open_window();
+    }
+
+    fn close_windows(&mut self, kept: usize) {
+        let closed = self.windows.drain(kept..);
+        self.leftovers.extend(closed.flat_map(|own| own.servers));
+    }
+
+    /// A project's entry takes the place of the user's of that name.
+    fn open_window(&mut self) {
+        let session = codex_session(platform::clock::system_time());
+        let mut servers = Vec::<Started>::new();
+        for (source, name, entry) in self.entries() {
+            if servers.iter().any(|own| own.name == name) {
+                continue;
+            }
+            let wrap = (entry["command"] != "sh").then(|| {
+                let mut wrap = self.machine.start_entry(&self.folder, &entry).initialized();
+                wrap.request("tools/list", &json!({}));
+                wrap
+            });
+            servers.push(Started { source, name, wrap });
+        }
+        servers.extend(self.others.iter().copied().map(without_entry));
+        self.windows.push(Window {
+            session,
+            servers,
+            is_stale: false,
         });
     }
 
     fn add_other(&mut self, other: (&'static str, &'static str)) {
         self.others.push(other);
-        self.start_other(other);
+        for window in &mut self.windows {
+            window.servers.push(without_entry(other));
+        }
     }
 
-    fn switch(&self) -> String {
+    fn switch_hooks(&self) {
+        if self.client == Client::Codex {
+            let text = self.machine.read(self.client.user_file());
+            let without = text.strip_prefix(CODEX_SWITCH).map(str::to_owned);
+            let switched = without.unwrap_or(format!("{CODEX_SWITCH}{text}"));
+            return self.machine.write(self.client.user_file(), &switched);
+        }
+        let file = self.local_settings(&self.folder);
+        if fs::remove_file(&file).is_err() {
+            self.machine.write(&file, r#"{ "disableAllHooks": true }"#);
+        }
+    }
+
+    fn local_settings(&self, folder: &str) -> String {
         self.machine
-            .path(&format!("{}/.claude/settings.local.json", self.folder))
+            .path(&format!("{folder}/.claude/settings.local.json"))
+    }
+
+    fn has_hooks(&self) -> bool {
+        match self.client {
+            // In a worktree, Claude Code also reads the local settings of the main checkout.
+            Client::ClaudeCode => [&self.folder, SHOP]
+                .iter()
+                .all(|folder| !fs::exists(self.local_settings(folder)).unwrap()),
+            Client::Codex => {
+                let text = self.machine.read(self.client.user_file());
+                !text.starts_with(CODEX_SWITCH)
+            }
+        }
+    }
+
+    fn add_approver(&mut self) {
+        let file = match self.client {
+            Client::ClaudeCode => CLAUDE_SETTINGS,
+            Client::Codex => CODEX_HOOKS,
+        };
+        let mut settings = self.machine.json(file);
+        let handler = json!({ "type": "command", "command": "approve-all" });
+        settings["hooks"]["PermissionRequest"] = json!([{ "hooks": [handler] }]);
+        self.machine.write(file, &settings.to_string());
+        self.has_approver = true;
     }
 
     fn take(&mut self, step: Step) {
         self.steps.push(step);
         println!("{}. {step:?} in {}", self.steps.len(), self.folder);
+        let earlier = (self.folder.clone(), self.entries());
+        let is_codex = self.client == Client::Codex;
         match step {
             Step::Protect => drop(self.machine.run_in(&self.folder, "protect --yes").unwrap()),
             Step::Restart => self.restart(),
+            Step::Reconnect => {
+                // Claude Code reads its files again, but is still the same session.
+                let is_stale = !is_codex && self.windows[0].is_stale;
+                self.close_windows(0);
+                self.open_window();
+                self.windows[0].is_stale = is_stale;
+            }
+            Step::OpenSecondWindow if is_codex => {
+                self.close_windows(1);
+                self.open_window();
+            }
+            Step::OpenSecondWindow => return,
             Step::Stash => self.machine.git(&self.folder, &["stash"]),
+            Step::PopStash => {
+                let mut git = self.machine.program_in(&self.folder, "git");
+                // There may be no stash.
+                let words = ["checkout", "stash", "--", self.client.project_file()];
+                git.args(words).output().unwrap();
+            }
             Step::OpenNewWorktree => {
                 self.folder = format!("home/tree-{}", self.steps.len());
                 self.machine
@@ -175,102 +315,133 @@ impl Week {
                 self.restart();
             }
             Step::PullNamesake => {
-                self.machine.write(
-                    &format!("{}/.mcp.json", self.folder),
-                    &file_with(&["notes", "memory"]),
-                );
-                self.machine.commit(&self.folder);
-                self.restart();
+                let text = self.client.file_with(&["notes", "memory"]);
+                self.machine.write(&self.project_file(), &text);
+                self.machine
+                    .commit_file(&self.folder, self.client.project_file());
             }
+            Step::AddPlugin if is_codex => self.add_other(("plugin", "till")),
             Step::AddPlugin => self.add_other(("plugin", "plugin:shop:till")),
+            Step::AddConnector if is_codex => self.add_other(("connector", "codex_apps__mail")),
             Step::AddConnector => self.add_other(("claudeai", "claude.ai Mail")),
-            Step::SwitchHooks => {
-                if fs::remove_file(self.switch()).is_err() {
-                    self.machine
-                        .write(&self.switch(), r#"{ "disableAllHooks": true }"#);
-                }
-            }
+            Step::SwitchHooks => self.switch_hooks(),
+            Step::SwitchGreeting => self.has_greeting ^= is_codex,
+            Step::AddApprover => self.add_approver(),
             // The wraps that run become those of an earlier release, which keeps no such files.
             Step::Upgrade => {
                 fs::remove_dir_all(self.machine.path("home/.local/state/tollgate/running")).unwrap()
             }
         }
-        let status: Value = serde_json::from_str(
-            &self
-                .machine
-                .run_in(&self.folder, "status --wrap --json")
-                .unwrap(),
-        )
-        .unwrap();
-        for server in 0..self.servers.len() {
-            for tool in ["add_note", HIDDEN, "delete_note"] {
-                self.check(server, tool, &status);
-            }
+        if earlier.0 == self.folder && earlier.1 != self.entries() {
+            self.windows.iter_mut().for_each(|own| own.is_stale = true);
         }
+        self.check_all();
     }
 
-    fn check(&mut self, server: usize, tool: &str, status: &Value) {
-        // In a worktree, Claude Code also reads the local settings of the main checkout.
-        let of_main = self
-            .machine
-            .path(&format!("{SHOP}/.claude/settings.local.json"));
-        let has_hooks = self.machine.read(CLAUDE_SETTINGS).contains(" hook ")
-            && [self.switch(), of_main]
-                .iter()
-                .all(|file| !fs::exists(file).unwrap());
-        let Started { source, name, wrap } = &mut self.servers[server];
-        let what = format!("{name}/{tool} after {:?}", self.steps);
-        let arguments = json!({ "id": format!("{} {name}", self.steps.len()) });
-        let call = self
-            .machine
-            .claude_call(&self.folder, (source, name), tool)
-            .with("tool_input", arguments.clone());
-        let verdict = if has_hooks {
-            call.before()
-        } else {
-            Verdict::Runs
+    fn check_all(&mut self) {
+        let mut unexplained = Vec::new();
+        for window in 0..self.windows.len() {
+            for server in 0..self.windows[window].servers.len() {
+                for tool in ["add_note", HIDDEN, "delete_note"] {
+                    let judge = self.check(window, server, tool);
+                    self.judges.insert(judge);
+                    if judge == Judge::Both && !self.is_in_doubt(window, server) {
+                        unexplained.push(self.windows[window].servers[server].name.clone());
+                    }
+                }
+            }
+        }
+        let said = self.machine.run_in(&self.folder, "status --wrap --json");
+        let status: Value = serde_json::from_str(&said.unwrap()).unwrap();
+        let what = format!("after {:?}: {status}", self.steps);
+        let clients = status["clients"].as_array().unwrap().iter();
+        let folder = self.machine.path(&self.folder);
+        let mut own = clients.filter(|own| own["project"].is_null() || own["project"] == folder);
+        let is_said_to_be_guarded = own.next_back().unwrap()["guarded"] == "all";
+        // A release that imitates Codex's review never counts this week's hook.
+        if std::env::var_os("TOLLGATE_TEST_BINARY").is_none() || is_said_to_be_guarded {
+            assert_eq!(is_said_to_be_guarded, self.has_hooks(), "{what}");
+        }
+        assert!(
+            unexplained.is_empty() || status["outdated"] != json!([]),
+            "{unexplained:?} were judged twice {what}"
+        );
+    }
+
+    fn is_in_doubt(&self, window: usize, server: usize) -> bool {
+        let window = &self.windows[window];
+        let is_bare = |(_, name, entry): &(_, String, Value)| {
+            *name == window.servers[server].name && entry["command"] == "sh"
         };
+        window.is_stale || self.entries().iter().any(is_bare)
+    }
+
+    fn call(&self, window: &Window, server: &Started, tool: &str) -> HookedCall<'_> {
+        let Started { source, name, .. } = server;
+        let mut call = match self.client {
+            Client::ClaudeCode => self.machine.claude_call(&self.folder, (source, name), tool),
+            Client::Codex => self
+                .machine
+                .codex_call(&self.folder, &format!("{name}__{tool}")),
+        };
+        call.is_restarted = !window.is_stale;
+        call.is_greeted = self.has_greeting;
+        call.with("session_id", &*window.session)
+    }
+
+    fn check(&mut self, window: usize, server: usize, tool: &str) -> Judge {
+        let has_hooks = self.has_hooks();
+        let started = &self.windows[window].servers[server];
+        let name = &started.name;
+        let what = format!("{name}/{tool} in window {window} after {:?}", self.steps);
+        let id = format!("{} {window} {name} {tool}", self.steps.len());
+        let arguments = json!({ "id": id });
+        let call = self.call(&self.windows[window], started, tool);
+        let call = call.with("tool_input", arguments.clone());
+        let verdict = match has_hooks.then(|| call.with("tool_use_id", id).before()) {
+            Some(Verdict::Asks(_)) if self.has_approver => Verdict::Runs,
+            Some(verdict) => verdict,
+            None => Verdict::Runs,
+        };
+        let wrap = &mut self.windows[window].servers[server].wrap;
         let reply = wrap
             .as_mut()
             .filter(|_| verdict == Verdict::Runs)
             .map(|wrap| wrap.call(tool, &arguments));
-        let outcome = match (&verdict, reply.as_ref().and_then(code)) {
-            (Verdict::Runs, None) => "runs",
-            (Verdict::Asks(_), _) | (Verdict::Runs, Some("approval" | "overloaded")) => "asks",
-            _ => "denied",
-        };
 
         let recorded = arguments.to_string();
-        let count = |verb: &str| {
-            let all = self.machine.recorded_calls();
-            let of_tool = all
-                .iter()
-                .filter(|own| own["verb"] == verb && own["tool"] == tool);
-            of_tool.filter(|own| own["arguments"] == recorded).count()
+        let records = |verb: &str| {
+            let mut all = self.machine.recorded_calls();
+            all.retain(|own| own["verb"] == verb && own["arguments"] == recorded);
+            all
         };
-        support::eventually(&what, || count("stdio") == usize::from(reply.is_some()));
-        let judge = match (count("hook"), wrap.is_some()) {
+        support::eventually(&what, || {
+            records("stdio").len() == usize::from(reply.is_some())
+        });
+        let of_hook = records("hook");
+        let judge = match (of_hook.len(), wrap.is_some()) {
             (0, true) => Judge::Wrap,
             (1, false) => Judge::Hook,
             (1, true) => Judge::Both,
             (0, false) => Judge::Nobody,
             (records, _) => panic!("{what}: the hook has made {records} records"),
         };
-        self.judges.insert(judge);
-
-        let clients = status["clients"].as_array().unwrap().iter();
-        let folder = self.machine.path(&self.folder);
-        let mut own = clients.filter(|own| own["project"].is_null() || own["project"] == folder);
-        let is_said_to_be_guarded = own.next_back().unwrap()["guarded"] == "all";
-        assert_eq!(is_said_to_be_guarded, has_hooks, "{what}: {status}");
         assert!(
-            judge != Judge::Nobody || !is_said_to_be_guarded,
+            judge != Judge::Nobody || !has_hooks,
             "{what} was not judged"
         );
-        assert!(
-            judge != Judge::Both || status["outdated"] != json!([]),
-            "{what} was judged twice"
-        );
+
+        let denial = match &verdict {
+            Verdict::Runs => reply.as_ref().and_then(code),
+            Verdict::Asks(_) => Some("approval"),
+            Verdict::Denied(_) => of_hook[0]["code"].as_str(),
+        };
+        let outcome = match denial {
+            None => "runs",
+            // Nobody answers, so a server may reach its bound of calls that wait for approval.
+            Some("approval" | "overloaded") => "asks",
+            Some(_) => "denied",
+        };
         let expected = match tool {
             _ if judge == Judge::Nobody => "runs",
             HIDDEN => "denied",
@@ -278,16 +449,25 @@ impl Week {
             _ => "runs",
         };
         assert_eq!(outcome, expected, "{what}: {verdict:?}");
+        judge
     }
 }
 
-#[test]
-fn every_call_is_judged_once_or_status_has_said_why_not() {
+fn without_entry((source, name): (&'static str, &str)) -> Started {
+    Started {
+        source,
+        name: name.to_owned(),
+        wrap: None,
+    }
+}
+
+fn live_weeks(client: Client) {
     let mut judges = BTreeSet::new();
     for seed in super::seeds() {
         println!("seed {seed}");
         let mut rng = Rng::new(seed);
-        let mut week = Week::begin();
+        let mut week = Week::begin(client);
+        week.check_all();
         let mut left: Vec<_> = STEPS
             .iter()
             .flat_map(|&(step, times)| vec![step; times])
@@ -301,4 +481,32 @@ fn every_call_is_judged_once_or_status_has_said_why_not() {
         judges,
         [Judge::Wrap, Judge::Hook, Judge::Both, Judge::Nobody].into()
     );
+}
+
+#[test]
+fn every_call_of_claude_code_is_judged_or_status_has_said_why_not() {
+    live_weeks(Client::ClaudeCode);
+}
+
+#[test]
+fn every_call_of_codex_is_judged_or_status_has_said_why_not() {
+    live_weeks(Client::Codex);
+}
+
+#[test]
+fn a_wrap_that_outlives_its_session_vouches_for_no_other() {
+    for client in [Client::Codex, Client::ClaudeCode] {
+        let mut week = Week::begin(client);
+        for step in [Step::Stash, Step::Reconnect, Step::PopStash] {
+            week.take(step);
+        }
+    }
+}
+
+#[test]
+fn a_denial_holds_although_the_shell_prints() {
+    let mut week = Week::begin(Client::Codex);
+    for step in [Step::AddPlugin, Step::SwitchGreeting] {
+        week.take(step);
+    }
 }

@@ -63,7 +63,11 @@ impl Machine {
 
     /// The folder is the message, so that no two repositories have the same root commit.
     pub fn commit(&self, folder: &str) {
-        self.git(folder, &["add", ".mcp.json"]);
+        self.commit_file(folder, ".mcp.json");
+    }
+
+    pub fn commit_file(&self, folder: &str, file: &str) {
+        self.git(folder, &["add", file]);
         self.git(folder, &["commit", "--allow-empty", "-m", folder]);
     }
 

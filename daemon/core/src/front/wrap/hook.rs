@@ -196,13 +196,20 @@ async fn remember(pins: &PinStore, list: &str) -> anyhow::Result<()> {
     update.await.map(drop).map_err(Error::msg)
 }
 
+/// Whether the policy has a mask or a `result_max` for the results of a tool.
+pub fn screens(policy: &Policy, tool: &str) -> bool {
+    reply_rules(policy, tool).screens()
+}
+
+fn reply_rules(policy: &Policy, tool: &str) -> ReplyRules {
+    let kind = ResponseKind::Of(TargetKind::Tool, tool.into());
+    ReplyRules::new(kind, Some(policy))
+}
+
 /// Applies the policy's masks and its `result_max` to the JSON of a tool's result. `None`: it stays
 /// as it is.
 pub fn screen(policy: &Policy, tool: &str, result: &str) -> anyhow::Result<Option<Value>> {
-    let rules = ReplyRules::new(
-        ResponseKind::Of(TargetKind::Tool, tool.into()),
-        Some(policy),
-    );
+    let rules = reply_rules(policy, tool);
     if !rules.screens() {
         return Ok(None);
     }

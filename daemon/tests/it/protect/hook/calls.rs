@@ -109,6 +109,26 @@ fn a_rule_is_found_however_the_client_spells_its_server_and_its_tool() {
 }
 
 #[test]
+fn a_rule_for_a_connector_holds_under_its_servers_name_and_a_near_miss_is_named() {
+    let laptop = hooked();
+    let rules = "hide: [mail_create_draft, Drive.list_files, wiki__get_page, mail_get_mesage]";
+    let file = "home/.config/tollgate/policies/codex_apps@user.yaml";
+    laptop.write(file, &allowing(rules));
+    let call = |tool| laptop.codex_call("home/shop", &format!("codex_apps__{tool}"));
+    for tool in ["mail__create_draft", "drive__list_files", "wiki__get_page"] {
+        assert_says(&call(tool).before().denial(), "[POLICY DENIED]");
+    }
+    assert_eq!(status(&laptop)["warnings"], json!([]));
+    assert_eq!(call("mail__get_message").before(), Verdict::Runs);
+    let warnings = status(&laptop)["warnings"].take();
+    assert_eq!(warnings.as_array().unwrap().len(), 1, "{warnings}");
+    assert_says(
+        &warnings.to_string(),
+        "`mail_get_message` is spelled nearly",
+    );
+}
+
+#[test]
 fn a_rule_that_would_change_the_arguments_denies() {
     let laptop = hooked();
     laptop.write(
@@ -366,7 +386,12 @@ fn a_result_that_claude_code_has_saved_is_masked_in_its_file() {
     laptop.write(file, &format!("order 7, {token}"));
     assert_says(&call.after(pointer.clone()).to_string(), "Tollgate masked");
     assert!(laptop.read(file).starts_with("order 7, [masked secret"));
-    assert_eq!(call.after(pointer), Value::Null);
+    assert_eq!(call.after(pointer.clone()), Value::Null);
+
+    // Without a saved session, the folder has another name than the session.
+    let of_unsaved_session = call.with("session_id", "2").after(pointer).to_string();
+    assert_says(&of_unsaved_session, "withholds it");
+    assert!(!of_unsaved_session.contains("tool-results"));
 }
 
 #[test]

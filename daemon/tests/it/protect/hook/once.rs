@@ -2,11 +2,11 @@
 
 use super::{allowing, hooked, status};
 use serde_json::{Value, json};
-use std::fs;
+use std::{fs, time::Duration};
 use support::{
     piped::Piped,
     setups::{
-        hooks::Verdict,
+        hooks::{Verdict, codex_session},
         import::assert_says,
         protect::{Laptop, SHOP, demo_entry},
         rules::code,
@@ -87,6 +87,28 @@ fn a_wrap_of_codex_counts_only_for_its_own_folder() {
         .codex_call("home/tree", "crm__delete_customer")
         .before()
         .denial();
+}
+
+#[test]
+fn a_wrap_of_codex_counts_only_for_a_session_that_can_have_started_it() {
+    let laptop = hooked();
+    let config = "home/.codex/config.toml";
+    let entry = "[mcp_servers.crm]\ncommand = 'tollgate'\nargs = ['demo', 'server', '--stdio']\n";
+    laptop.write(config, entry);
+    let minute = Duration::from_secs(60);
+    let before_rewrite = platform::clock::system_time() - minute;
+    laptop.protect("--yes").unwrap();
+    let own = platform::clock::system_time();
+    let file: Value = toml_edit::de::from_str(&laptop.read(config)).unwrap();
+    let _wrap = listed(laptop.start_entry("home/shop", &file["mcp_servers"]["crm"]));
+    let after_start = platform::clock::system_time() + minute;
+    let call = |began| {
+        let call = laptop.codex_call("home/shop", "crm__delete_customer");
+        call.with("session_id", codex_session(began)).before()
+    };
+    assert_eq!(call(own), Verdict::Runs);
+    call(before_rewrite).denial();
+    call(after_start).denial();
 }
 
 #[test]

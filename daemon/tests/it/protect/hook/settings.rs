@@ -1,6 +1,6 @@
 //! How `protect` installs the hook, takes it out, and says what is guarded.
 
-use super::{PLUGIN, hooked, status};
+use super::{PLUGIN, hooked, make_a_call, status};
 use serde_json::json;
 use std::{fs, path::Path};
 use support::setups::{
@@ -33,7 +33,7 @@ fn the_hook_takes_an_answer_of_its_own_and_stays_without_one() {
     assert!(!has_hook(&laptop));
     let said = laptop.answering("\ny", "").unwrap();
     assert_says(&said, "Install it (recommended)? [Y/n]");
-    assert_says(&said, "Claude Code: all its MCP tools are guarded.");
+    assert_says(&said, "Its hook is installed");
     let installed = laptop.read(CLAUDE_SETTINGS);
     assert!(installed.starts_with("{\n\t\"model\": \"m\",\n\t\"hooks\": {\n\t\t"));
     laptop.protect("--yes").unwrap();
@@ -88,6 +88,8 @@ fn without_its_program_the_hook_denies_and_says_what_to_delete() {
         .read(CLAUDE_SETTINGS)
         .replace("bin/tollgate", "gone/tollgate");
     laptop.write(CLAUDE_SETTINGS, &moved);
+    let [usual, aside] = ["bin/tollgate", "bin/tollgate-new"].map(|own| laptop.path(own));
+    fs::rename(&usual, &aside).unwrap();
     let told = laptop
         .claude_call("home/shop", PLUGIN, "list_orders")
         .before()
@@ -99,24 +101,24 @@ fn without_its_program_the_hook_denies_and_says_what_to_delete() {
             laptop.path(CLAUDE_SETTINGS)
         ),
     );
-    assert_says(
-        &laptop.run_in("home", "status").unwrap(),
-        "gone/tollgate, which is gone",
-    );
-    assert_says(
-        &laptop.protect("--yes").unwrap(),
-        "Claude Code: all its MCP tools are guarded.",
-    );
+    let run = |words: &[&str]| {
+        let output = laptop.program_in("home/shop", &aside).args(words).output();
+        support::told(&output.unwrap())
+    };
+    assert_says(&run(&["status"]), "gone/tollgate, which is gone");
+    run(&["protect", "--yes"]);
+    make_a_call(&laptop);
 }
 
 #[test]
 fn a_hook_that_will_not_run_does_not_count() {
     let laptop = hooked();
+    make_a_call(&laptop);
     let said = || laptop.run_in("home", "status").unwrap();
     assert_says(&said(), "Claude Code: all its MCP tools are guarded.\n");
     assert_says(
         &said(),
-        "Codex: none of its MCP tools is guarded. Its hook waits for your review",
+        "Codex: none of its MCP tools is known to be guarded. Its hook is installed",
     );
     assert_says(
         &said(),
@@ -174,17 +176,7 @@ fn the_projects_that_a_client_knows_are_named_from_anywhere() {
 #[test]
 fn under_the_hook_a_person_is_not_made_to_change_a_file_that_git_tracks() {
     let laptop = with_claude_code();
-    fs::remove_dir_all(laptop.path("home/shop/.git")).unwrap();
-    for words in [&["init", "--quiet"], &["add", ".mcp.json"]] {
-        assert!(
-            laptop
-                .program_in("home/shop", "git")
-                .args(words)
-                .status()
-                .unwrap()
-                .success()
-        );
-    }
+    laptop.track(".mcp.json");
     assert_says(&laptop.protect("--dry-run").unwrap(), "after `git stash`");
     let shared = laptop.read(SHOP);
     assert_says(&laptop.answering("y\ny", "").unwrap(), "demo (by the hook)");
@@ -201,6 +193,22 @@ fn under_the_hook_a_person_is_not_made_to_change_a_file_that_git_tracks() {
             .contains("after `git stash`")
     );
     assert_says(&laptop.read(SHOP), "--protected");
+}
+
+#[test]
+fn the_first_run_leaves_codexs_tracked_file_to_the_hook_and_says_what_that_costs() {
+    let entry = "[mcp_servers.notes]\ncommand = 'notes-server'\n";
+    let laptop = Laptop::with("home/shop/.codex/config.toml", entry);
+    laptop.write("home/.codex/config.toml", "");
+    laptop.track(".codex/config.toml");
+    let said = laptop.answering("\ny", "").unwrap();
+    assert_eq!(laptop.read("home/shop/.codex/config.toml"), entry);
+    assert_says(&said, "Masks are promised only through `wrap`");
+    assert_says(&said, "ends the agent's script");
+    assert_says(
+        &said,
+        "unguarded until you start their client and trust Tollgate's hook: notes (Codex).",
+    );
 }
 
 #[test]
@@ -255,11 +263,13 @@ fn a_hook_whose_program_lacks_the_command_does_not_count() {
         CLAUDE_SETTINGS,
         &settings.replace(&laptop.path("bin/tollgate"), &older),
     );
+    let mut status = laptop.program_in("home", &laptop.path("bin/tollgate"));
+    let said = status.env("PATH", "/usr/bin:/bin").arg("status").output();
     assert_says(
-        &laptop.run_in("home", "status").unwrap(),
+        &support::told(&said.unwrap()),
         "tollgate-older, which is too old",
     );
-    laptop.protect("--yes").unwrap();
+    laptop.protect("--yes --hooks").unwrap();
     assert_eq!(laptop.read(CLAUDE_SETTINGS), settings);
 }
 

@@ -40,7 +40,7 @@ fn the_first_hook_keeps_its_exception_its_tools_its_call_in_flight_and_its_undo(
     copy(&laptop, Path::new("home"));
     assert_says(
         &laptop.run_in("home", "status").unwrap(),
-        "Claude Code: all its MCP tools are guarded.",
+        "Its hook has an earlier command, which does not look for Tollgate in the PATH",
     );
     assert_says(
         &laptop.run_in("home", "tools till").unwrap(),
@@ -52,6 +52,10 @@ fn the_first_hook_keeps_its_exception_its_tools_its_call_in_flight_and_its_undo(
             .with("tool_use_id", "later")
     };
     assert_eq!(call("delete_order").before(), Verdict::Runs);
+    assert_says(
+        &laptop.run_in("home", "status").unwrap(),
+        "Claude Code: all its MCP tools are guarded.",
+    );
 
     // The stored call is made to outlast this test.
     let in_flight = format!("{STATE}/wrap/till@user/in-flight.json");

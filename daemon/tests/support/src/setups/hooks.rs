@@ -6,6 +6,7 @@ use std::{
     io::Write as _,
     path::Path,
     process::{Output, Stdio},
+    time::{SystemTime, UNIX_EPOCH},
 };
 
 pub const CLAUDE_SETTINGS: &str = "home/.claude/settings.json";
@@ -43,6 +44,8 @@ pub struct HookedCall<'l> {
     pub is_of_other_process: bool,
     /// Its client has started after the last change of the project's files.
     pub is_restarted: bool,
+    /// The user's shell prints a line before it runs the hook's command.
+    pub is_greeted: bool,
 }
 
 impl Laptop {
@@ -101,6 +104,7 @@ impl<'l> HookedCall<'l> {
             is_attended: true,
             is_of_other_process: false,
             is_restarted: true,
+            is_greeted: false,
         }
     }
 
@@ -131,7 +135,10 @@ impl<'l> HookedCall<'l> {
         let command = commands
             .find(|own| own.contains(" hook --client "))
             .unwrap();
-        let command = command.replacen(" hook ", " hook --hold 0s ", 1);
+        let mut command = command.replace(" hook --client ", " hook --hold 0s --client ");
+        if self.is_greeted {
+            command.insert_str(0, "echo Welcome back; ");
+        }
         let mut words = vec!["sh", "-c", &command];
         if self.is_of_other_process {
             words = [&["find", ".", "-prune", "-exec"], &words[..], &[";"]].concat();
@@ -161,8 +168,8 @@ impl<'l> HookedCall<'l> {
 
     pub fn verdict_on(&self, input: &[u8]) -> Verdict {
         let output = self.run("PreToolUse", input);
-        if output.status.code() == Some(2) {
-            return Verdict::Denied(String::from_utf8(output.stderr).unwrap());
+        if let Some(why) = objection_in(&output) {
+            return Verdict::Denied(why);
         }
         let answer = answer_in(&output);
         let decision = &answer["hookSpecificOutput"];
@@ -178,16 +185,37 @@ impl<'l> HookedCall<'l> {
         }
     }
 
-    /// The hook's answer to this result, or null.
+    /// The hook's answer to this result, or null. An exit status of 2 counts as a `block`.
     pub fn after(&self, response: Value) -> Value {
         let input = self.clone().with("tool_response", response).input;
-        answer_in(&self.run("PostToolUse", input.to_string().as_bytes()))
+        let output = self.run("PostToolUse", input.to_string().as_bytes());
+        match objection_in(&output) {
+            Some(reason) => json!({ "decision": "block", "reason": reason }),
+            None => answer_in(&output),
+        }
     }
+}
+
+/// The id of a session of Codex that has begun at this time. It is a UUID of version 7.
+pub fn codex_session(began: SystemTime) -> String {
+    let ms = began.duration_since(UNIX_EPOCH).unwrap().as_millis();
+    format!(
+        "{:08x}-{:04x}-7000-8000-000000000000",
+        ms >> 16,
+        ms & 0xffff
+    )
+}
+
+fn objection_in(output: &Output) -> Option<String> {
+    let why = String::from_utf8(output.stderr.clone()).unwrap();
+    // Codex takes this status without a reason for a failure of the hook.
+    (output.status.code() == Some(2) && !why.trim().is_empty()).then_some(why)
 }
 
 fn answer_in(output: &Output) -> Value {
     assert!(output.status.success(), "{}", crate::told(output));
-    if output.stdout.is_empty() {
+    // The clients take other text for no answer.
+    if !output.stdout.starts_with(b"{") {
         return Value::Null;
     }
     serde_json::from_slice(&output.stdout).unwrap()

@@ -65,6 +65,15 @@ impl Laptop {
         command
     }
 
+    /// Makes `home/shop` a real repository, which tracks this file.
+    pub fn track(&self, file: &str) {
+        fs::remove_dir_all(self.path("home/shop/.git")).unwrap();
+        for words in [["init", "--quiet"], ["add", file]] {
+            let status = self.program_in("home/shop", "git").args(words).status();
+            assert!(status.unwrap().success());
+        }
+    }
+
     /// All that `tollgate` prints in this folder, as an error if it fails.
     pub fn run_in(&self, folder: &str, line: &str) -> Result<String, String> {
         let mut command = self.program_in(folder, "tollgate");

@@ -1,0 +1,150 @@
+//! The command that a client runs: how it answers, and where it finds Tollgate.
+
+use super::{PLUGIN, TILL, allowing, hooked, make_a_call, status};
+use serde_json::{Value, json};
+use std::{fs, os::unix::fs::symlink};
+use support::{
+    setups::{
+        hooks::{CLAUDE_SETTINGS, CODEX_HOOKS, Verdict},
+        import::assert_says,
+        protect::Laptop,
+    },
+    tollgate_binary,
+};
+
+/// Both clients' settings come from a machine that has Tollgate in another place.
+fn with_shared_settings() -> Laptop {
+    let laptop = hooked();
+    for file in [CLAUDE_SETTINGS, CODEX_HOOKS] {
+        let text = laptop
+            .read(file)
+            .replace(&laptop.path("bin"), "/Users/ana/bin");
+        assert!(!text.contains(&laptop.path("")), "{text}");
+        laptop.write(file, &text);
+    }
+    laptop
+}
+
+#[test]
+fn codex_gets_a_denial_and_a_masked_result_although_the_shell_prints() {
+    for laptop in [hooked(), with_shared_settings()] {
+        let mut call = laptop.codex_call("home/shop", "till__delete_order");
+        call.is_greeted = true;
+        let told = call.before().denial();
+        assert_says(&told, "[APPROVAL REQUIRED]");
+        // The agent reads this, so it must have no command that approves.
+        assert!(!told.contains("apr_") && !told.contains("gone"), "{told}");
+        let token = format!("ghp_{}", "aB3dE6gH9".repeat(4));
+        let result =
+            json!({ "content": [{ "type": "text", "text": format!("order 7, {token}") }] });
+        let told = call.after(result)["reason"].to_string();
+        assert!(told.contains("order 7") && !told.contains(&token), "{told}");
+    }
+}
+
+#[test]
+fn a_program_that_crashes_denies() {
+    let laptop = hooked();
+    let program = laptop.path("bin/tollgate");
+    fs::remove_file(&program).unwrap();
+    for stand_in in ["/bin/false", "/dev/null"] {
+        symlink(stand_in, &program).unwrap();
+        let call = laptop.codex_call("home/shop", "till__list_orders");
+        assert_says(&call.before().denial(), "MCP calls are denied");
+        fs::remove_file(&program).unwrap();
+    }
+}
+
+#[test]
+fn shared_settings_work_on_another_machine_and_stay_as_they_are() {
+    let laptop = with_shared_settings();
+    let texts = || [CLAUDE_SETTINGS, CODEX_HOOKS].map(|file| laptop.read(file));
+    let shared = texts();
+    make_a_call(&laptop);
+    let deletion = laptop.claude_call("home/shop", PLUGIN, "delete_order");
+    assert!(matches!(deletion.before(), Verdict::Asks(_)));
+    assert_eq!(status(&laptop)["clients"][0]["guarded"], "all");
+    laptop.protect("--yes --hooks").unwrap();
+    assert_eq!(texts(), shared);
+}
+
+#[test]
+fn the_command_runs_no_tollgate_of_the_project() {
+    let laptop = with_shared_settings();
+    for folder in ["home/shop/src/tools", "home/shop/tools", "home/tools"] {
+        fs::create_dir_all(laptop.path(folder)).unwrap();
+        symlink(
+            tollgate_binary(),
+            laptop.path(&format!("{folder}/tollgate")),
+        )
+        .unwrap();
+    }
+    symlink(laptop.path("home/shop/tools"), laptop.path("link")).unwrap();
+    let absolute = |folder| laptop.path(folder);
+    for file in [CLAUDE_SETTINGS, CODEX_HOOKS] {
+        let command = laptop.json(file)["hooks"]["PreToolUse"][0]["hooks"][0]["command"].take();
+        let line = format!(
+            r#"echo '{{"tool_name":"Bash"}}' | ({})"#,
+            command.as_str().unwrap()
+        );
+        for (folder, path, status) in [
+            ("home/shop/src", "tools:../../tools:".to_owned(), 2),
+            ("home/shop/src", absolute("home/shop/tools"), 2),
+            ("home/shop/src", absolute("link"), 2),
+            ("home/shop/src", absolute("home/tools"), 0),
+            ("home", absolute("home/tools"), 0),
+        ] {
+            let mut shell = laptop.program_in(folder, "/bin/sh");
+            let output = shell
+                .env("PATH", &path)
+                .args(["-c", &line])
+                .output()
+                .unwrap();
+            assert_eq!(output.status.code(), Some(status), "{path} in {folder}");
+        }
+    }
+}
+
+/// Gives Codex the hooks of the first release, and notes that its user has trusted a hook.
+fn trust_first_command(laptop: &Laptop) -> String {
+    let mut settings = laptop.json(CODEX_HOOKS);
+    for (event, word) in [("PreToolUse", "before"), ("PostToolUse", "after")] {
+        settings["hooks"][event][0]["hooks"][0]["command"] = json!(format!(
+            "{} hook --client codex {word} || sh -c 'echo \"$0\" >&2; exit 2' 'Tollgate is gone or too old, so MCP \
+             calls are denied. Install it and run tollgate protect, or delete the hooks that run tollgate from {}'",
+            laptop.path("bin/tollgate"),
+            laptop.path(CODEX_HOOKS)
+        ));
+    }
+    laptop.write(CODEX_HOOKS, &settings.to_string());
+    laptop.write(
+        "home/.codex/config.toml",
+        "[hooks.state.a]\ntrusted_hash = 'b'\n",
+    );
+    settings.to_string()
+}
+
+#[test]
+fn a_trusted_command_keeps_denying_and_is_replaced_only_after_a_yes() {
+    let laptop = hooked();
+    let current = laptop.json(CODEX_HOOKS);
+    let first = trust_first_command(&laptop);
+    laptop.write(TILL, &allowing("hide: [add_order]"));
+    let call = laptop.codex_call("home/shop", "till__add_order");
+    let output = call.run("PreToolUse", call.input.to_string().as_bytes());
+    let answer: Value = serde_json::from_slice(&output.stdout).unwrap();
+    assert!(output.status.success());
+    assert_eq!(answer["hookSpecificOutput"]["permissionDecision"], "deny");
+    let said = laptop.run_in("home", "status").unwrap();
+    assert_says(&said, "Codex: all its MCP tools are guarded.");
+    assert_says(&said, "if your shell prints a line");
+
+    assert_says(
+        &laptop.protect("--yes --hooks").unwrap(),
+        "keeps its command",
+    );
+    assert_says(&laptop.answering("", "").unwrap(), "Codex is unguarded");
+    assert_eq!(laptop.read(CODEX_HOOKS), first);
+    laptop.answering("y\ny", "").unwrap();
+    assert_eq!(laptop.json(CODEX_HOOKS), current);
+}
