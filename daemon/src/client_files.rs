@@ -51,10 +51,7 @@ pub(crate) fn pasted_server(
     let mut file = Document::parse(&text, Path::new("/pasted.json"), None)?;
     file.origin.is_of_project = false;
     let server = server::translate(&file, file.entries.first().context("it is empty")?)?;
-    let mut keys = server.keys;
-    for secret in server.secrets {
-        keys[secret.key][&secret.name] = secret.value.replace("${", "$${").into();
-    }
+    let mut keys = server.keys_with_secrets();
     // These would give each of a gateway's callers the files of the user who runs it.
     keys.retain(|key, _| !["same_user", "roots", "pass_env"].contains(&&**key));
     Ok(keys)

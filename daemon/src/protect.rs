@@ -46,7 +46,7 @@ mod undo;
 pub(crate) mod wraps;
 
 pub(crate) use admin::WrapAdmin;
-pub(crate) use guards::Guarded;
+pub(crate) use guards::{Guarded, has_rival};
 pub(crate) use plan_hooks::clients_without_hook;
 pub(crate) use repository::real_path;
 pub(crate) use running::outdated_clients;
@@ -180,6 +180,8 @@ pub(crate) struct Plan {
     pub kept_hook: Option<&'static str>,
     /// The servers that are left to a hook which waits for its review, each with its client.
     pub awaiting_review: Vec<String>,
+    /// The entries that are left to the hook. An error says why one's tools cannot be listed.
+    pub listable: Vec<anyhow::Result<hook::ListableEntry>>,
     /// What is not guarded even after this plan.
     pub unseen: &'static str,
     changes: Changes,

@@ -2,6 +2,7 @@
 //! makes the changes.
 
 mod allow;
+mod listing;
 mod status;
 
 pub(super) use status::{outlook_text, protection_text};
@@ -12,6 +13,7 @@ use crate::protect::{
     real_path, shown,
 };
 use anyhow::{Context as _, ensure};
+use listing::Listing;
 use proto::policy::Posture;
 use serde_json::json;
 use std::{
@@ -52,8 +54,11 @@ pub struct ProtectArgs {
     /// Also install the hook by which Claude Code and Codex report every MCP call, in jobs without a person too
     #[arg(long)]
     hooks: bool,
+    /// Start the servers that are left to the hook, a project's too, so that it can judge by their tools' definitions
+    #[arg(long)]
+    list_tools: bool,
     /// Take Tollgate out of these files again. Without a file, its hook goes too
-    #[arg(long, conflicts_with_all = ["posture", "include", "hooks"])]
+    #[arg(long, conflicts_with_all = ["posture", "include", "hooks", "list_tools"])]
     undo: bool,
     /// With --undo: in all projects on this machine, as before you uninstall Tollgate
     #[arg(long, requires = "undo", conflicts_with = "files")]
@@ -127,7 +132,8 @@ pub fn run(args: &ProtectArgs) -> anyhow::Result<ExitCode> {
         "dry_run": args.dry_run,
     });
     let closing = closing(&plan, args, has_work);
-    let code = ExitCode::from(u8::from(plan.has_failed));
+    let mut has_failed = plan.has_failed;
+    let listable = std::mem::take(&mut plan.listable);
     let files: Vec<_> = plan
         .servers
         .iter()
@@ -137,6 +143,15 @@ pub fn run(args: &ProtectArgs) -> anyhow::Result<ExitCode> {
         plan.commit()?;
     }
     let mut lines = Vec::new();
+    let mut listing = Listing::default();
+    if args.list_tools && !args.dry_run {
+        listing = Listing::of(listable);
+        has_failed |= !listing.failed.is_empty();
+        report["listing"] = json!(listing);
+    } else if may_ask {
+        listing = Listing::offer(listable)?;
+    }
+    lines.extend(listing.listed.into_iter().chain(listing.failed));
     // After a dry run, what is guarded now would be taken for the outcome of the plan.
     let is_current = !args.dry_run || !has_work;
     if is_current && !args.undo && args.files.is_empty() {
@@ -161,7 +176,7 @@ pub fn run(args: &ProtectArgs) -> anyhow::Result<ExitCode> {
             .for_each(|line| report!("{line}"));
         warn_of_outdated();
     }
-    Ok(code)
+    Ok(ExitCode::from(u8::from(has_failed)))
 }
 
 /// The hook also reaches jobs that run without a person, so it takes an answer of its own.

@@ -6,11 +6,12 @@ mod policy_file;
 use super::{login::SignInArgs, remote::RemoteArgs};
 use crate::{
     audit::DirectoryTrail,
+    client_files::hooks::Rivalry,
     config::{environment, given_secrets, inline_secrets, units::HumanDuration},
     hash::fingerprint,
     pins::PinStore,
     protect::{
-        ProtectedArgs, ProtectedServer,
+        ProtectedArgs, ProtectedServer, has_rival,
         wraps::{default_states, policy::PolicyInUse},
     },
     view::{ApprovalSettings, PinMode, ServerRules},
@@ -321,6 +322,10 @@ fn setup(args: &WrapArgs, mut used: PolicyInUse) -> anyhow::Result<Setup> {
         shared_directory: default_states(),
         later_policies: used.later_policies.take(),
         is_protected: args.entry.is_given(),
+        has_other_answerer: args
+            .entry
+            .client
+            .is_some_and(|app| has_rival(app, folder.as_ref(), Rivalry::AnswersWrap)),
     };
     if let Some(name) = &used.name_in_approvals {
         server_label = server_label.replacen(&used.server, name, 1);

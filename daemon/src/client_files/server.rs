@@ -35,6 +35,17 @@ pub(crate) struct Server {
     pub remarks: Vec<String>,
 }
 
+impl Server {
+    /// Its keys with the values of its secrets, for a configuration that is not written.
+    pub(crate) fn keys_with_secrets(&self) -> Map<String, Value> {
+        let mut keys = self.keys.clone();
+        for secret in &self.secrets {
+            keys[secret.key][&secret.name] = secret.value.replace("${", "$${").into();
+        }
+        keys
+    }
+}
+
 /// A header or variable that belongs into a file of its own.
 #[derive(Debug)]
 pub(crate) struct Secret {

@@ -29,6 +29,8 @@ pub(crate) struct WantedException<'a> {
     pub with: &'a [String],
     pub with_any: &'a [String],
     pub any_code: bool,
+    /// The id of a target under the hook, which takes the place of the search for the server.
+    pub target: Option<&'a str>,
 }
 
 /// An exception that has been checked, and lacks only its user's approval.
@@ -48,12 +50,21 @@ impl WantedException<'_> {
     pub(crate) fn propose(&self, files: &[PathBuf]) -> anyhow::Result<ProposedException> {
         let files = discovery::files(files)?.documents;
         let named = self.named;
-        let (name, part) = server_and_part(named, !self.is_for_tool)?;
+        let by_target = self.target.map(|id| NamedServer::of_target(named, id));
+        let by_target = by_target.transpose()?;
+        let (name, part) = match &by_target {
+            // The name of a tool may have a slash in it too.
+            Some(found) => {
+                let (name, rest) = named.split_at(found.servers[0].name.len());
+                (name, rest.strip_prefix('/'))
+            }
+            None => server_and_part(named, !self.is_for_tool)?,
+        };
         ensure!(
             part.is_some() || !self.is_for_tool,
             "write --allow SERVER/TOOL"
         );
-        let found = NamedServer::find(name, &files)?;
+        let found = by_target.map_or_else(|| NamedServer::find(name, &files), Ok)?;
         let option = if self.is_for_tool {
             "--allow"
         } else {
@@ -170,7 +181,7 @@ impl ServerDoubts {
         let rules = found.targets.first().map(|own| &own.rules);
         ensure!(
             rules.is_none_or(|own| !own.is_of_hook()),
-            "the hook sees no definitions of {name}, so let each tool pass with `tollgate protect --allow {name}/TOOL`"
+            "under the hook, nothing shows when a definition of {name} changes, so let each tool pass with `tollgate protect --allow {name}/TOOL`"
         );
         ensure!(
             rules.is_none_or(|own| own.can_settle()),

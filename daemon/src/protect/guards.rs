@@ -7,16 +7,16 @@ mod texts;
 use super::{
     ServerRow, State,
     discovery::ClientFiles,
-    hook::{Observations, has_own_rules},
+    hook::{Moment, Observations, has_own_rules},
     repository::Project,
     shown,
 };
 use crate::{
     client_files::{
         clients::App,
-        hooks::{CommandForm, HookClient},
+        hooks::{CommandForm, HookClient, Rivalry},
         origin,
-        startup::{HookGap, HookSettings},
+        startup::{HookGap, HookSettings, RivalHook},
     },
     clock,
 };
@@ -122,17 +122,11 @@ impl Hooks {
             return gap;
         }
         let seen = observations(client);
-        if seen
-            .disobeyed
-            .is_some_and(|(_, moment)| moment.has_present_settings(client))
-        {
+        let is_current = |moment: &Moment| moment.has_present_settings(client);
+        if seen.disobeyed.is_some_and(|(_, at)| is_current(&at)) {
             return Some(HookGap::Disobeyed);
         }
-        gap.filter(|_| {
-            !seen
-                .last_run
-                .is_some_and(|own| own.has_present_settings(client))
-        })
+        gap.filter(|_| !seen.last_run.as_ref().is_some_and(is_current))
     }
 
     /// Whether nothing is known to keep the hook from running. A client that reviews hooks skips
@@ -238,7 +232,18 @@ impl Hooks {
     }
 
     fn add_notes(&self, client: HookClient, projects: &BTreeSet<&PathBuf>, to: &mut ClientGuard) {
-        let Some((_, form)) = HookSettings::installed(client) else {
+        let installed = HookSettings::installed(client);
+        let home = std::env::home_dir();
+        let mut settings = self.settings.borrow_mut();
+        let rivals: BTreeSet<_> = home
+            .iter()
+            .chain(projects.iter().copied())
+            .flat_map(|own| settings.rivals(client, own, own))
+            .collect();
+        let matters = |own: &&RivalHook| installed.is_some() || own.rivalry == Rivalry::AnswersWrap;
+        to.notes
+            .extend(rivals.iter().filter(matters).map(texts::of_rival));
+        let Some((_, form)) = installed else {
             return;
         };
         let seen = observations(client);
@@ -256,14 +261,6 @@ impl Hooks {
         if form == CommandForm::First {
             to.notes.push(texts::of_first_command(client));
         }
-        let home = std::env::home_dir();
-        let mut settings = self.settings.borrow_mut();
-        let rivals: BTreeSet<_> = home
-            .iter()
-            .chain(projects.iter().copied())
-            .flat_map(|own| settings.rivals(client, own, own))
-            .collect();
-        to.notes.extend(rivals.iter().map(texts::of_rival));
     }
 
     /// A sentence or two on what is not guarded even so.
@@ -274,6 +271,15 @@ impl Hooks {
             UNSEEN
         }
     }
+}
+
+/// Whether somebody else's hook can do this to the calls of a client in a folder.
+pub(crate) fn has_rival(app: App, folder: &Path, rivalry: Rivalry) -> bool {
+    HookClient::of(app).is_some_and(|client| {
+        let main = Project::at(folder).folder_in_clone;
+        let rivals = HookSettings::default().rivals(client, folder, &main);
+        rivals.iter().any(|own| own.rivalry == rivalry)
+    })
 }
 
 /// What the hook has seen, without a disobedience that is long past.

@@ -2,10 +2,11 @@
 //! (docs/src/hook.md).
 //!
 //! `report` reads what the client says, and `names` undoes its spelling. `proof` finds out whether a
-//! `wrap` will judge the call. Otherwise `server` finds the rules, the gateway of `wrap` decides by
-//! them, and `answer` tells the client. `observed` keeps what `status` needs to know of all that.
+//! `wrap` will judge the call. Otherwise `server` finds the rules, `listed` the definitions, the gateway
+//! of `wrap` decides by them, and `answer` tells the client. `observed` keeps what `status` reports.
 
 mod answer;
+mod listed;
 mod names;
 mod near_rules;
 mod observed;
@@ -15,31 +16,31 @@ mod saved;
 mod server;
 
 pub(crate) use answer::{Answer, refusal};
+pub(crate) use listed::ListableEntry;
 pub(super) use names::within_plugin;
 pub(super) use near_rules::near_rules;
-pub(super) use observed::Observations;
+pub(super) use observed::{Moment, Observations};
 pub(crate) use report::INPUT_BYTES_MAX;
 pub(super) use server::{HookedServer, has_own_rules};
 
 use super::{
+    guards::has_rival,
+    program::Program,
     registry::{Applicable, Registry},
     release,
-    repository::Project,
     rules::CompiledRules,
     wraps::rule_files::denying_all,
 };
 use crate::{
     audit::DirectoryTrail,
     catalog::NAME_ONLY,
-    client_files::{
-        hooks::{HookClient, Phase, Rivalry},
-        startup::HookSettings,
-    },
+    client_files::hooks::{HookClient, Phase, Rivalry},
     pins::PinStore,
+    sys::programs::shell_word,
     view::{PinMode, ServerRules},
     wrap::{
         RuleSetup, Setup,
-        hook::{Judgement, ReportedCall, judge, screen},
+        hook::{Judgement, Remedies, ReportedCall, judge, screen},
     },
 };
 use anyhow::{Context as _, ensure};
@@ -98,24 +99,29 @@ fn answer_to(report: &Report<'_>, phase: Phase, hold: Duration) -> anyhow::Resul
         server: &server.name,
         name: &tool,
     };
-    let prepared =
-        compile(&mut rules).and_then(|compiled| Ok((name_of(&reported, &compiled)?, compiled)));
+    let prepared = compile(&mut rules).and_then(|compiled| {
+        let mut definitions = listed::definitions(&rules)?;
+        let name = name_of(&reported, &compiled, &mut definitions)?;
+        Ok((name, compiled, definitions))
+    });
     if prepared.is_err() && phase == Phase::Before {
         // The agent is told the mistake itself. This only gives the denial its record.
-        let _ = denying_all("Its rules have a mistake")
-            .map(|policy| judge(&report.call_of(&tool), setup(report, &rules, policy, hold)?));
+        let _ = denying_all("Its rules have a mistake").map(|policy| {
+            let call = report.call_of(&tool, Vec::new(), remedies(&server, &rules, &tool)?);
+            judge(&call, setup(report, &rules, policy, hold)?)
+        });
     }
-    let (tool, compiled) = prepared?;
+    let (tool, compiled, definitions) = prepared?;
     let state = rules.servers[0].state();
     match phase {
         Phase::Before => {
-            let call = report.call_of(&tool);
+            let call = report.call_of(&tool, definitions, remedies(&server, &rules, &tool)?);
             let mut judgement = judge(&call, setup(report, &rules, compiled.policy, hold)?)?;
             if matches!(judgement, Judgement::Deny(_)) {
                 let _ = report.id.end(&state);
             }
             if let Some(advice) = server.doubt.as_ref().and_then(EntryDoubt::advice)
-                && let Judgement::Ask(text) | Judgement::Deny(text) = &mut judgement
+                && let Judgement::Deny(text) = &mut judgement
             {
                 *text += &format!("\n{advice}");
             }
@@ -141,31 +147,80 @@ fn answer_to(report: &Report<'_>, phase: Phase, hold: Duration) -> anyhow::Resul
 }
 
 impl Report<'_> {
-    fn call_of<'c>(&'c self, tool: &'c str) -> ReportedCall<'c> {
+    fn call_of<'c>(
+        &'c self,
+        tool: &'c str,
+        mut definitions: Vec<Value>,
+        remedies: Remedies,
+    ) -> ReportedCall<'c> {
+        if definitions.iter().all(|own| own["name"] != tool) {
+            definitions.push(definition(tool, self.arguments.get()));
+        }
+        let app = self.client.app();
         ReportedCall {
             id: self.id.clone(),
             tool,
             arguments: self.arguments,
-            definition: definition(tool, self.arguments.get()),
-            can_ask: self.can_ask && !self.has_other_answerer(),
+            definitions,
+            remedies,
+            can_ask: self.can_ask && !has_rival(app, &self.folder, Rivalry::AnswersHook),
         }
-    }
-
-    /// Whether somebody else's hook could answer the client's question in its user's place.
-    fn has_other_answerer(&self) -> bool {
-        let main = Project::at(&self.folder).folder_in_clone;
-        let rivals = HookSettings::default().rivals(self.client, &self.folder, &main);
-        rivals.iter().any(|own| own.rivalry == Rivalry::AnswersHook)
     }
 }
 
-/// The name under which the rules know a tool. An exception may have the client's own spelling.
-fn name_of(tool: &ReportedTool<'_>, rules: &CompiledRules) -> anyhow::Result<String> {
+/// The name under which the rules know a tool, which its listed definition gets too. An exception
+/// or a rule may have the client's own spelling.
+fn name_of(
+    tool: &ReportedTool<'_>,
+    rules: &CompiledRules,
+    definitions: &mut Vec<Value>,
+) -> anyhow::Result<String> {
+    let is_meant = |own: &mut Value| {
+        let name = own["name"].as_str().unwrap_or_default();
+        names::spelled(tool.client, name) == tool.name
+    };
+    let mut meant: Vec<_> = definitions.extract_if(.., is_meant).collect();
+    // Nothing tells which of several tools with one spelling has been called.
+    let listed = meant.pop().filter(|_| meant.is_empty());
     let baseline = &rules.baseline;
     let of_calls = baseline.except_calls.iter().map(|own| &*own.tool);
     let excepted = baseline.except.iter().map(|own| &*own.tool).chain(of_calls);
-    let preferred = excepted.filter(|own| *own == tool.name);
-    tool.name_under(names::patterns(&rules.sources), preferred)
+    let as_listed = listed.as_ref().and_then(|own| own["name"].as_str());
+    let preferred = excepted.filter(|own| *own == tool.name).chain(as_listed);
+    let name = tool.name_under(names::patterns(&rules.sources), preferred)?;
+    if let Some(mut definition) = listed {
+        definition["name"] = json!(name);
+        definitions.push(definition);
+    }
+    Ok(name)
+}
+
+/// The command names its target, so that it works in any folder and beside any namesake.
+fn remedies(server: &HookedServer, rules: &Applicable, tool: &str) -> anyhow::Result<Remedies> {
+    let for_baseline = match &server.doubt {
+        Some(doubt) => doubt.advice().unwrap_or_else(|| {
+            "No exception holds until this client is restarted with an entry that it trusts."
+                .to_owned()
+        }),
+        None if server.is_rewritten() => {
+            "To be asked only by `wrap` and its exceptions, restart this client.".to_owned()
+        }
+        None => format!(
+            "To stop being asked about this tool, run: {} protect --allow={} --target {}",
+            Program::find()?.as_typed(),
+            shell_word(&format!("{}/{tool}", server.name)),
+            rules
+                .setup
+                .as_ref()
+                .context("the server is not listed")?
+                .target
+                .id()
+        ),
+    };
+    Ok(Remedies {
+        for_baseline,
+        policies: rules.policy_paths().join(" or "),
+    })
 }
 
 /// A hook has no last good rules, since each is a new process.
@@ -179,7 +234,7 @@ fn compile(rules: &mut Applicable) -> anyhow::Result<CompiledRules> {
     compiled
 }
 
-/// All that is known of a tool: its name, and the names and types of this call's arguments.
+/// All that is known of a tool that is not listed: its name, and the names and types of this call's arguments.
 fn definition(tool: &str, arguments: &str) -> Value {
     let arguments = proto::scan::Object::read(arguments.as_bytes()).unwrap_or_default();
     let mut properties = Map::new();
@@ -234,6 +289,7 @@ fn setup(
             shared_directory: super::wraps::default_states(),
             later_policies: None,
             is_protected: true,
+            has_other_answerer: false,
         }),
         state_directory: state,
     })

@@ -139,6 +139,19 @@ impl NamedServer {
         }
     }
 
+    /// The server under the hook that a question has named by `SERVER/TOOL` and the id of a target.
+    pub(super) fn of_target(named: &str, id: &str) -> anyhow::Result<Self> {
+        let mut registry = Registry::load()?;
+        let mut servers = registry.servers.clone();
+        servers.retain(|own| named.starts_with(&format!("{}/", own.name)));
+        let mut targets = servers.iter().flat_map(|own| registry.hooked_targets(own));
+        let target = targets.find(|own| own.listed.id == id).context(
+            "--target: no server of this name has this entry now, so take the command from its next question",
+        )?;
+        let server = target.rules.servers[0].clone();
+        Ok(Self::new(vec![server], vec![target], PathBuf::new()))
+    }
+
     /// The server of this name or title whose calls the hook judges here. The entries of `files`
     /// are preferred, and the newest target comes first.
     fn under_hook(

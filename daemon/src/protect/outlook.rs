@@ -254,6 +254,8 @@ impl Applicable {
             let found = called.iter().find(|own| own.name == tool.name);
             found.unwrap_or(tool).clone()
         };
-        listed.iter().map(judged).collect()
+        let is_unlisted = |tool: &&Tool| listed.iter().all(|own| own.name != tool.name);
+        let unlisted = called.iter().filter(is_unlisted).cloned();
+        listed.iter().map(judged).chain(unlisted).collect()
     }
 }

@@ -3,7 +3,7 @@
 use super::{
     Plan, Request, ServerRow, State, discovery, entry,
     guards::Hooks,
-    hook::HookedServer,
+    hook::{HookedServer, ListableEntry},
     located::LocatedEntry,
     program::Program,
     registry::Registry,
@@ -49,7 +49,9 @@ pub(super) fn make(args: &Request) -> anyhow::Result<Plan> {
         .iter_mut()
         .filter(|row| row.state == State::Hooked)
     {
-        row.add_hooked(&files, &mut registry);
+        let listable = row.add_hooked(&files, &mut registry);
+        plan.listable
+            .extend(listable.filter(|_| row.not_started.is_none()));
     }
     // A server's policy also restricts its namesakes where they are started outside their projects.
     for server in &mut registry.servers {
@@ -89,25 +91,22 @@ pub(super) fn make(args: &Request) -> anyhow::Result<Plan> {
 impl ServerRow {
     /// Gives a server that only the hook guards its policy, so that its user can find that before
     /// the first call. One that is no entry of these files gets it with that call.
-    fn add_hooked(&mut self, files: &discovery::ClientFiles, registry: &mut Registry) {
-        let file = files.documents.iter().find(|own| own.path == self.file);
-        let entry = file.and_then(|file| {
-            file.entries
-                .iter()
-                .find(|own| Some(own.title()) == self.name)
-        });
-        let folder = self.project.clone().or_else(std::env::home_dir);
-        if let (Some(entry), Some(client), Some(folder)) = (entry, HookClient::of(self.app), folder)
-        {
-            let rules = registry.note_hooked(&HookedServer::find(
-                client,
-                &entry.name,
-                None,
-                &real_path(&folder),
-            ));
-            self.other_policies = rules.policies();
-            self.policy = Some(self.other_policies.remove(0));
-        }
+    fn add_hooked(
+        &mut self,
+        files: &discovery::ClientFiles,
+        registry: &mut Registry,
+    ) -> Option<anyhow::Result<ListableEntry>> {
+        let file = files.documents.iter().find(|own| own.path == self.file)?;
+        let mut entries = file.entries.iter();
+        let entry = entries.find(|own| Some(own.title()) == self.name)?;
+        let folder = self.project.clone().or_else(std::env::home_dir)?;
+        let client = HookClient::of(self.app)?;
+        let server = HookedServer::find(client, &entry.name, None, &real_path(&folder));
+        let rules = registry.note_hooked(&server);
+        self.other_policies = rules.policies();
+        self.policy = Some(self.other_policies.remove(0));
+        let listable = ListableEntry::new(file, entry, &server, &rules);
+        Some(listable.with_context(|| format!("{} ({})", self.title(), self.client)))
     }
 }
 

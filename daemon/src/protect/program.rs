@@ -54,6 +54,15 @@ impl Program {
         }
     }
 
+    /// The first word of a command that the user may paste.
+    pub(super) fn as_typed(&self) -> String {
+        crate::sys::programs::shell_word(if self.is_in_path {
+            "tollgate"
+        } else {
+            &self.path
+        })
+    }
+
     /// Whether a folder in its path is named after a version, as version managers arrange.
     pub(super) fn is_versioned(&self) -> bool {
         Path::new(&self.path).iter().any(|name| {

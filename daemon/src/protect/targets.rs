@@ -155,7 +155,7 @@ impl Registry {
             .filter_map(|own| HookedServer::of_setup(&server.name, own));
         for hooked in hooked.filter(|own| !own.is_exempt() && !own.is_rewritten()) {
             let (servers, setup) = self.hooked(&hooked);
-            let id = fingerprint(&format!("{:?}", setup.target));
+            let id = setup.target.id();
             let is_new = self.servers[servers[0]].label == server.label
                 && all.iter().all(|own| own.listed.id != id);
             let Some(StartPlace { location, .. }) = setup.place.as_ref().filter(|_| is_new) else {

@@ -60,10 +60,14 @@ pub fn is_not_in_folder(remark: &str) -> bool {
 
 /// Whether a call is held by the baseline's posture, rather than for a file that it names.
 pub fn is_of_baseline_posture(approval: &Approval) -> bool {
-    let is_guarded = [GUARDED_FILE_REASON, GUARDED_PLACE_REASON]
+    approval.rule == BASELINE_RULE && !is_about_guarded_path(&approval.message)
+}
+
+/// Whether a question's message says that its call names a guarded file or place.
+pub fn is_about_guarded_path(message: &str) -> bool {
+    [GUARDED_FILE_REASON, GUARDED_PLACE_REASON]
         .iter()
-        .any(|reason| approval.message.contains(reason));
-    approval.rule == BASELINE_RULE && !is_guarded
+        .any(|reason| message.contains(reason))
 }
 
 /// The lines of an error about a document, without their heading.

@@ -233,6 +233,16 @@ impl HeldCall {
         }
     }
 
+    /// Gives each question a sentence for whoever answers it, in the place of other advice.
+    pub fn advise(&mut self, advice: impl Fn(&approval::Question) -> String) {
+        if let Some(inquiry) = &mut self.confirmation {
+            inquiry.prompt += &format!("\n{}", advice(&inquiry.question));
+        }
+        for inquiry in &mut self.approvals {
+            inquiry.advice = Some(advice(&inquiry.question));
+        }
+    }
+
     /// Turns a posture's question into an approval if the client has shown it to nobody.
     pub fn escalate_if_unseen(&mut self, progress: &Progress) {
         let is_unseen = |inquiry: &mut Inquiry| {

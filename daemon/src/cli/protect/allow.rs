@@ -10,8 +10,15 @@ use crate::{
 };
 use std::{path::PathBuf, process::ExitCode};
 
-const OTHER_OPTIONS: [&str; 7] = [
-    "posture", "include", "hooks", "undo", "yes", "dry_run", "json",
+const OTHER_OPTIONS: [&str; 8] = [
+    "posture",
+    "include",
+    "hooks",
+    "list_tools",
+    "undo",
+    "yes",
+    "dry_run",
+    "json",
 ];
 /// How much of a tool's description a list shows.
 const DESCRIPTION_CHARS_MAX: usize = 100;
@@ -32,6 +39,9 @@ pub(super) struct ExceptionArgs {
     /// Allow the tool although it can run any code
     #[arg(long, requires = "allow")]
     any_code: bool,
+    /// The entry that --allow is for, as a question of the hook names it
+    #[arg(long, value_name = "ID", requires = "allow")]
+    target: Option<String>,
     /// Lift the baseline's mask for a server, or for one of its fields
     #[arg(long, value_name = "SERVER[/FIELD]", conflicts_with_all = ["allow", "with", "any_code"])]
     unmask: Option<String>,
@@ -75,6 +85,7 @@ pub(super) fn run(args: &ExceptionArgs, files: &[PathBuf]) -> anyhow::Result<Exi
         with: &args.with,
         with_any: &args.with_any,
         any_code: args.any_code,
+        target: args.target.as_deref(),
     };
     let proposed = wanted.propose(files)?;
     let otherwise = "a person gives an exception, so run this in a terminal";

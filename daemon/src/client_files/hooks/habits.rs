@@ -69,7 +69,10 @@ pub(crate) struct Questions {
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Rivalry {
+    /// It answers the question of Tollgate's hook.
     AnswersHook,
+    /// It answers the form in which a `wrap` asks.
+    AnswersWrap,
     ReplacesResults,
 }
 
@@ -102,6 +105,7 @@ const CLAUDE_CODE: Habits = Habits {
     }),
     rival_events: &[
         ("PermissionRequest", Rivalry::AnswersHook),
+        ("Elicitation", Rivalry::AnswersWrap),
         ("PostToolUse", Rivalry::ReplacesResults),
     ],
     kept_in_names: "-",

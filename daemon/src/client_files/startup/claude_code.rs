@@ -123,8 +123,8 @@ pub(super) fn read(launch: &mut Launch, reader: &mut Reader) {
 pub(super) fn managed_settings() -> Vec<PathBuf> {
     let mut files = places::of_system(SYSTEM, "managed-settings.json");
     files.extend(places::of_system(SYSTEM, "managed-settings.d/*.json"));
-    files.extend(places::in_home(".claude/remote-settings.json"));
     files.reverse();
+    files.extend(places::in_home(".claude/remote-settings.json"));
     files
 }
 

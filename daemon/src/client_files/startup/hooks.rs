@@ -114,8 +114,11 @@ impl HookSettings {
         project: Option<&Path>,
         main: Option<&Path>,
     ) -> Option<HookGap> {
-        if !matches!(own, None | Some(HookGap::Unconfirmed)) {
-            return own;
+        match own {
+            None | Some(HookGap::Unconfirmed) => {}
+            // The client has not seen the settings that a plan will write.
+            Some(HookGap::Unreviewed) => return self.switch(client, project, main).or(own),
+            Some(_) => return own,
         }
         let gap = match self.list(client, project) {
             Some(list) => Some(gap_in_list(client, list)?),

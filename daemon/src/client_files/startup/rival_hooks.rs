@@ -41,7 +41,7 @@ impl HookSettings {
             let objects = items(declared).chain([declared, &declared["hooks"]]);
             for &(event, rivalry) in client.habits().rival_events {
                 let mut groups = objects.clone().flat_map(|own| items(&own[event]));
-                if groups.any(is_rival) {
+                if groups.any(|group| is_rival(group, rivalry)) {
                     all.insert(RivalHook {
                         rivalry,
                         event,
@@ -55,10 +55,12 @@ impl HookSettings {
 }
 
 /// The client does not wait for the answer of a handler with `async`.
-fn is_rival(group: &Value) -> bool {
+fn is_rival(group: &Value, rivalry: Rivalry) -> bool {
     let can_answer = |own: &Value| own["async"] != true && program_of_handler(own).is_none();
-    may_match_mcp_tool(group["matcher"].as_str().unwrap_or_default())
-        && items(&group["hooks"]).any(can_answer)
+    // The matcher of a form is compared with the name of a server.
+    let matcher = group["matcher"].as_str().unwrap_or_default();
+    let may_match = rivalry == Rivalry::AnswersWrap || may_match_mcp_tool(matcher);
+    may_match && items(&group["hooks"]).any(can_answer)
 }
 
 /// Only a plain list of the client's own tools surely does not. All else is a regular expression.

@@ -75,7 +75,7 @@ pub(super) fn of_first_command(client: HookClient) -> String {
 
 pub(super) fn of_rival(rival: &RivalHook) -> String {
     let effect = match rival.rivalry {
-        Rivalry::AnswersHook => {
+        Rivalry::AnswersHook | Rivalry::AnswersWrap => {
             "can answer in your place, so where it applies, calls wait for `tollgate dashboard` instead"
         }
         Rivalry::ReplacesResults => {

@@ -49,15 +49,20 @@ pub(super) fn split<'a>(
     parts.filter(|(server, tool)| !server.is_empty() && !tool.is_empty())
 }
 
-/// The names and globs of tools in these policies.
-pub(super) fn patterns(policies: &[Loaded]) -> impl Iterator<Item = &str> {
+/// The name or the glob of a rule.
+pub(super) struct Pattern<'a> {
+    pub text: &'a str,
+    hides: bool,
+}
+
+pub(super) fn patterns(policies: &[Loaded]) -> impl Iterator<Item = Pattern<'_>> {
     policies.iter().flat_map(|own| {
         let policy = &own.policy;
-        let hidden = policy.hide.iter().map(|own| &*own.name);
-        let rated = policy.risks.iter().map(|own| &*own.name);
-        hidden
-            .chain(rated)
-            .chain(policy.tools.iter().map(|own| &*own.name))
+        let hidden = policy.hide.iter().map(|own| (&*own.name, true));
+        let rated = policy.risks.iter().map(|own| (&*own.name, false));
+        let ruled = policy.tools.iter().map(|own| (&*own.name, false));
+        let all = hidden.chain(rated).chain(ruled);
+        all.map(|(text, hides)| Pattern { text, hides })
     })
 }
 
@@ -86,33 +91,39 @@ impl ReportedTool<'_> {
     }
 
     /// What its server may call it, in the client's spelling, the likeliest first. A connector's
-    /// `mail_send` is reported as `mail__send`, and rules may have been written for either.
+    /// `mail_send` is reported as `mail__send`, and rules may have been written for either. So is a
+    /// tool of that connector that is just called `send`.
     fn readings(&self) -> Vec<String> {
-        if !self.is_of_connector() {
-            return vec![self.name.to_owned()];
+        match self.name.to_ascii_lowercase().split_once(SEPARATOR) {
+            Some((connector, tool)) if self.is_of_connector() => vec![
+                format!("{connector}_{tool}"),
+                format!("{connector}{SEPARATOR}{tool}"),
+                tool.to_owned(),
+            ],
+            _ => vec![self.name.to_owned()],
         }
-        let name = self.name.to_ascii_lowercase();
-        vec![name.replacen(SEPARATOR, "_", 1), name]
     }
 
     /// Spells its name so that it matches every pattern which it can mean. The first of the
     /// `preferred` names that does so is taken.
     pub(super) fn name_under<'p>(
         &self,
-        patterns: impl Iterator<Item = &'p str>,
+        patterns: impl Iterator<Item = Pattern<'p>>,
         preferred: impl IntoIterator<Item = &'p str>,
     ) -> anyhow::Result<String> {
         let readings = self.readings();
         let mut names = readings.clone();
         let mut meant = BTreeSet::new();
-        for pattern in patterns {
-            for (reading, name) in readings.iter().zip(&mut names) {
-                if let Some(own) = self.as_in_pattern(reading, pattern) {
+        for Pattern { text, hides } in patterns {
+            // A glob that allows must not reach the tools of all connectors by their bare names.
+            let count = if hides || !Glob::is_glob(text) { 3 } else { 2 };
+            for (reading, name) in readings.iter().zip(&mut names).take(count) {
+                if let Some(own) = self.as_in_pattern(reading, text) {
                     let all = reading.chars().zip(name.chars()).zip(own.chars());
                     *name = all
                         .map(|((plain, known), new)| if known == plain { new } else { known })
                         .collect();
-                    meant.insert(pattern);
+                    meant.insert(text);
                 }
             }
         }
@@ -162,7 +173,8 @@ mod tests {
             server,
             name,
         };
-        tool.name_under(rules.iter().copied(), []).ok()
+        let patterns = rules.iter().map(|&text| Pattern { text, hides: false });
+        tool.name_under(patterns, []).ok()
     }
 
     #[test]
@@ -172,6 +184,8 @@ mod tests {
         assert_eq!(of(&["My Mail.send_*"]).unwrap(), "My Mail.send_all");
         assert_eq!(of(&["my_mail__*", "*_all"]).unwrap(), "my_mail__send_all");
         assert_eq!(of(&["my_mail__*", "my_mail_send_all"]), None);
+        assert_eq!(of(&["send-all"]).unwrap(), "send-all");
+        assert_eq!(of(&["send_*"]).unwrap(), "my_mail_send_all");
         assert_eq!(name_under(Codex, "db", "a__b", &["a_b"]).unwrap(), "a__b");
     }
 

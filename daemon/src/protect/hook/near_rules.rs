@@ -26,7 +26,8 @@ pub(in crate::protect) fn near_rules(server: &ProtectedServer) -> anyhow::Result
         let Ok(file) = load_server_file(&read(&owner.policy())?.unwrap_or_default()) else {
             continue;
         };
-        let rules: BTreeSet<_> = names::patterns(slice::from_ref(&file)).collect();
+        let patterns = names::patterns(slice::from_ref(&file));
+        let rules: BTreeSet<_> = patterns.map(|own| own.text).collect();
         let known = || tools.iter().map(|own| &*own.name);
         for rule in rules.iter().filter(|own| !Glob::is_glob(own)) {
             let can_mean = |tool| {

@@ -18,7 +18,10 @@ use crate::{
     },
 };
 use proto::scan::Object;
-use std::{process, thread, time::Duration};
+use std::{
+    process, thread,
+    time::{Duration, SystemTime, UNIX_EPOCH},
+};
 
 /// A wrap stores a list after its client has got it, so a quick call can come first.
 const LIST_POLLS: usize = 50;
@@ -31,14 +34,19 @@ pub(super) fn is_judged_by_wrap(report: &Report<'_>, server: &HookedServer) -> b
         .into_iter()
         .filter_map(|(id, wrap)| Some((id, wrap?)));
     let mut named: Vec<_> = described
-        .filter(|(_, wrap)| server.leads_to(&wrap.id) && may_be_of_session(wrap, report, server))
+        .filter(|(_, wrap)| server.leads_to(&wrap.id))
         .filter_map(|(id, wrap)| Some((id, tool_of(&wrap, report)?, wrap)))
         .collect();
     let Some(mut processes) = named.first().and_then(|_| Processes::new()) else {
         return false;
     };
     let client = processes.client_of(process::id());
-    named.retain(|(id, ..)| client.is_some() && processes.client_of(*id) == client);
+    let client_start = Duration::from_secs(processes.start_of_own_client().unwrap_or(0));
+    named.retain(|(id, _, wrap)| {
+        client.is_some()
+            && processes.client_of(*id) == client
+            && may_be_of_session(wrap, report, server, UNIX_EPOCH + client_start)
+    });
     let is_listed = || {
         named
             .iter()
@@ -72,7 +80,12 @@ fn tool_of<'r>(wrap: &RunningWrap, report: &'r Report<'_>) -> Option<&'r str> {
 
 /// A session starts its own servers, in its own folder, from the files as they are when it begins.
 /// An entry with a `cwd` starts elsewhere, so it counts where it is the only one of its name.
-fn may_be_of_session(wrap: &RunningWrap, report: &Report<'_>, server: &HookedServer) -> bool {
+fn may_be_of_session(
+    wrap: &RunningWrap,
+    report: &Report<'_>,
+    server: &HookedServer,
+    client_start: SystemTime,
+) -> bool {
     let Some(started) = wrap.started else {
         return false;
     };
@@ -80,7 +93,9 @@ fn may_be_of_session(wrap: &RunningWrap, report: &Report<'_>, server: &HookedSer
     let is_in_folder = !report.client.habits().shares_process
         || wrap.folder == report.folder
         || server.has_only_entry(&wrap.id);
-    is_in_folder && began <= started + FILE_TIME_PRECISION && !server.is_rewritten_since(began)
+    // A session that is resumed keeps its id, and may be older than its client's process.
+    let is_rewritten_later = server.is_rewritten_since(began.max(client_start));
+    is_in_folder && began <= started + FILE_TIME_PRECISION && !is_rewritten_later
 }
 
 fn lists(wrap: &RunningWrap, client: HookClient, tool: &str) -> bool {

@@ -220,6 +220,10 @@ impl HookedServer {
         self.is_rewritten() && self.entries.iter().any(|own| own.identity.id == id)
     }
 
+    pub(super) fn has_one_certain_entry(&self) -> bool {
+        self.doubt.is_none() && self.entries.len() == 1
+    }
+
     pub(super) fn is_rewritten_since(&self, time: SystemTime) -> bool {
         let mut files = self.entries.iter().map(|own| &own.location.file);
         files.any(|file| undo::last_rewrite(file) > Some(time))
@@ -283,6 +287,11 @@ pub(in crate::protect) fn has_own_rules(value: &serde_json::Value) -> bool {
 }
 
 impl Target {
+    /// What tells a target of the hook from the others of its server.
+    pub(in crate::protect) fn id(&self) -> String {
+        crate::hash::fingerprint(&format!("{self:?}"))
+    }
+
     /// Whether it is the hook's, for a server in a file. Rewriting that entry ends it.
     pub(in crate::protect) fn is_of_hook_entry(&self) -> bool {
         self.values == VALUES

@@ -3,6 +3,7 @@
 mod calls;
 mod claims;
 mod command;
+mod definitions;
 mod once;
 mod settings;
 mod stored;

@@ -1,6 +1,6 @@
 //! Builds the gateway of one client: its bounds, its view, and its state in memory and in a directory.
 
-use super::{NAME, PLACEHOLDER_KEY, Setup, follow::PolicyFollower};
+use super::{NAME, PLACEHOLDER_KEY, Setup, follow::PolicyFollower, hook::Remedies};
 use crate::{
     audit::Audit,
     auth::credentials::{Credentials, SharedSignIn, user::Browser},
@@ -63,7 +63,7 @@ pub enum Upstream<'a> {
     Command(Connection),
     Remote(&'a HttpTarget, Browser),
     /// It takes the place of a server that the client calls by itself, for this one call.
-    StandIn(Connection, ReportedCallId),
+    StandIn(Connection, ReportedCallId, Remedies),
 }
 
 pub struct Gateway {
@@ -110,14 +110,19 @@ impl Gateway {
                 .rules
                 .as_ref()
                 .and_then(|rules| Some(rules.shared_directory.as_ref()?.join(PLACEHOLDER_KEY))),
+            has_other_answerer: setup
+                .rules
+                .as_ref()
+                .is_some_and(|rules| rules.has_other_answerer),
             trail: setup.trail,
             ..SoleClient::default()
         };
         let mut limiter = Limiter::in_directory(setup.state_directory.clone(), &setup.policy);
         let (transport, bounds, sweep) = match upstream {
-            Upstream::StandIn(connection, call) => {
+            Upstream::StandIn(connection, call, remedies) => {
                 client.command = Some(connection);
                 client.is_hook = true;
+                client.remedies = Some(remedies);
                 client.session = format!("{:.16}", fingerprint(&call.session));
                 limiter.count_in_flight_as(call);
                 (started_command(), command_bounds(), COMMAND_SWEEP)

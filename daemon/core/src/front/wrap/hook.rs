@@ -1,7 +1,7 @@
 //! The gateway of `tollgate hook`, which judges one call that a client is about to make by itself.
 //!
 //! The call passes the same stages as under `wrap`. A stand-in takes the server's place: it lists
-//! the one tool, and a call that reaches it may run. The stages' question for the user is answered
+//! the known tools, and a call that reaches it may run. The stages' question for the user is answered
 //! here, and becomes the question that the client asks.
 
 use super::{
@@ -33,6 +33,8 @@ use tokio::{
     task::yield_now,
 };
 
+pub use crate::gateway::Remedies;
+
 const PIPE_BYTES: usize = 64 << 10;
 /// Most lines that wait for this process to read them.
 const LINES_MAX: usize = 4;
@@ -43,8 +45,9 @@ pub struct ReportedCall<'a> {
     pub tool: &'a str,
     /// The bytes are the client's, so that the rules read what the server will get.
     pub arguments: &'a RawValue,
-    /// What is known of the tool, in the form of a list's entry.
-    pub definition: Value,
+    /// What is known of this tool and of the server's others, in the form of a list's entries.
+    pub definitions: Vec<Value>,
+    pub remedies: Remedies,
     /// The client shows a question to its user.
     pub can_ask: bool,
 }
@@ -76,7 +79,7 @@ async fn converse(
     setup: Setup,
     gateway: &mut Option<Gateway>,
 ) -> anyhow::Result<Judgement> {
-    let list = json!({ "tools": [call.definition] }).to_string();
+    let list = json!({ "tools": call.definitions }).to_string();
     if let Some(rules) = &setup.rules {
         remember(&rules.pins, &list).await?;
     }
@@ -85,7 +88,7 @@ async fn converse(
     spawn_local(stand_in(other_end, list, is_admitted.clone()));
     let (output, input) = split(own_end);
     let server = AttachedCommand::new(input, &command_bounds());
-    let upstream = Upstream::StandIn(server.connection(), call.id.clone());
+    let upstream = Upstream::StandIn(server.connection(), call.id.clone(), call.remedies.clone());
     let (out, mut lines) = mpsc::channel(LINES_MAX);
     let front = gateway
         .insert(Gateway::new(upstream, setup))
@@ -168,9 +171,9 @@ async fn stand_in(pipe: DuplexStream, list: String, is_admitted: Rc<Cell<bool>>)
     }
 }
 
-/// Keeps the definition where a `wrap` keeps its server's, so that the user can see the tool and
-/// give it rules. Another form is no change of the server, so it is accepted at once.
-async fn remember(pins: &PinStore, list: &str) -> anyhow::Result<()> {
+/// Keeps definitions where a `wrap` keeps its server's, so that the user can see the tools and give
+/// them rules. Another form is no change of the server, so it is accepted at once.
+pub async fn remember(pins: &PinStore, list: &str) -> anyhow::Result<()> {
     let now_ms = clock::now().unix_ms;
     let sighting = Sighting::of(
         DefinitionKind::Tool,

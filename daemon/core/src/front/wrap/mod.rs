@@ -73,6 +73,8 @@ pub struct RuleSetup {
     /// `protect` has put it before a server that its client used directly. The client's own
     /// notifications then pass, and a server that does not run is reported at once.
     pub is_protected: bool,
+    /// A hook of the client may answer its forms, so a posture's questions wait for approvers.
+    pub has_other_answerer: bool,
 }
 
 /// The file with the key of placeholders, in the shared directory.

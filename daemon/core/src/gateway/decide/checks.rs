@@ -372,6 +372,7 @@ impl<'a> Checks<'a> {
         if let Some(tool) = subject.tool().filter(|_| hold.posture_reason.is_some()) {
             self.offer_to_settle(policy, tool, snapshot, &mut call);
         }
+        self.name_remedies(&mut call);
         Ok(Some(call.into()))
     }
 

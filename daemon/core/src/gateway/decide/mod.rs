@@ -111,7 +111,11 @@ pub async fn decide(
         target: &message.target,
         asks_user: shared.tenancy().asks_user_for_postures
             && context.batch_index.is_none()
-            && message.protocol.capabilities(Some(envelope)).shows_forms(),
+            && message.protocol.capabilities(Some(envelope)).shows_forms()
+            && shared
+                .sole_client
+                .as_ref()
+                .is_none_or(|own| !own.has_other_answerer),
         binding,
         is_resumed: matches!(message.target, Target::Waiting(_)),
         may_be_asked: era == Era::Modern && !message.target.is_legacy_bridge(),

@@ -10,8 +10,9 @@ use crate::{
     servers::catalog::Snapshot,
 };
 use proto::{
+    admin::sentences::is_about_guarded_path,
     held::{DoubtedTool, HeldCall},
-    policy::Policy,
+    policy::{BASELINE_RULE, Policy},
 };
 
 impl Checks<'_> {
@@ -30,6 +31,28 @@ impl Checks<'_> {
         }
     }
 
+    /// Says in each question under the hook how to stop it.
+    #[cold]
+    pub(super) fn name_remedies(&self, call: &mut HeldCall) {
+        let client = self.shared.sole_client.as_ref();
+        let Some(remedies) = client.and_then(|own| own.remedies.as_ref()) else {
+            return;
+        };
+        call.advise(|question| {
+            let rule = &question.rule;
+            if rule != BASELINE_RULE {
+                format!(
+                    "To stop being asked, change `{rule}` in {}",
+                    remedies.policies
+                )
+            } else if is_about_guarded_path(&question.message) {
+                "Only a call that names such a path asks for this reason.".to_owned()
+            } else {
+                remedies.for_baseline.clone()
+            }
+        });
+    }
+
     /// Advises the user of a `wrap` about a call that a posture denies, for which nobody is asked.
     #[cold]
     pub(super) fn tell_how_to_settle(
@@ -38,7 +61,11 @@ impl Checks<'_> {
         tool: &str,
         snapshot: Option<&Snapshot>,
     ) {
-        if self.shared.sole_client.is_some()
+        if self
+            .shared
+            .sole_client
+            .as_ref()
+            .is_some_and(|own| !own.is_hook)
             && let Some(doubt) = self.decisive_doubt(policy, tool, snapshot)
         {
             tell_user(format_args!(

@@ -58,6 +58,10 @@ pub struct SoleClient {
     pub passes_any_notification: bool,
     /// The client makes the call by itself. The gateway only judges it, and sees no result.
     pub is_hook: bool,
+    /// Set under the hook.
+    pub remedies: Option<Remedies>,
+    /// A program may answer the client's forms in its user's place, so a posture asks approvers.
+    pub has_other_answerer: bool,
     /// Where approvals are kept.
     pub state_directory: PathBuf,
     /// The file that exists once any `wrap` of the user has had a policy that masks or cuts.
@@ -71,6 +75,15 @@ pub struct SoleClient {
     pub notified: Mutex<VecDeque<ApprovalId>>,
 }
 
+/// How the user of the hook can stop a question, since her client's "don't ask again" does not.
+#[derive(Clone)]
+pub struct Remedies {
+    /// A sentence for a question of the baseline's posture.
+    pub for_baseline: String,
+    /// The files that have all other rules.
+    pub policies: String,
+}
+
 impl Default for SoleClient {
     fn default() -> Self {
         Self {
@@ -78,6 +91,8 @@ impl Default for SoleClient {
             passes_any_method: false,
             passes_any_notification: false,
             is_hook: false,
+            remedies: None,
+            has_other_answerer: false,
             state_directory: PathBuf::new(),
             placeholder_key: None,
             trail: None,

@@ -111,11 +111,17 @@ fn a_rule_is_found_however_the_client_spells_its_server_and_its_tool() {
 #[test]
 fn a_rule_for_a_connector_holds_under_its_servers_name_and_a_near_miss_is_named() {
     let laptop = hooked();
-    let rules = "hide: [mail_create_draft, Drive.list_files, wiki__get_page, mail_get_mesage]";
+    let rules =
+        "hide: [mail_create_draft, Drive.list_files, wiki__get_page, fetch_*, mail_get_mesage]";
     let file = "home/.config/tollgate/policies/codex_apps@user.yaml";
     laptop.write(file, &allowing(rules));
     let call = |tool| laptop.codex_call("home/shop", &format!("codex_apps__{tool}"));
-    for tool in ["mail__create_draft", "drive__list_files", "wiki__get_page"] {
+    for tool in [
+        "mail__create_draft",
+        "drive__list_files",
+        "wiki__get_page",
+        "web__fetch_url",
+    ] {
         assert_says(&call(tool).before().denial(), "[POLICY DENIED]");
     }
     assert_eq!(status(&laptop)["warnings"], json!([]));

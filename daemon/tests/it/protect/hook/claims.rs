@@ -31,7 +31,9 @@ fn a_hook_counts_once_it_has_run_with_the_present_settings() {
         "only these servers are known to be guarded: demo.",
     );
     assert_says(&said(&laptop), "Its hook has never been seen to run.");
-    assert_says(&laptop.dashboard().tab.page(""), "never been seen to run");
+    let today = laptop.dashboard().tab.page("");
+    assert_says(&today, "never been seen to run");
+    assert_says(&today, "Masks are promised only");
     assert_says(
         &said(&laptop),
         "Masks are promised only for servers that start through `wrap`",
@@ -99,6 +101,34 @@ fn a_call_waits_where_another_hook_could_answer_for_the_user() {
             &format!("`PermissionRequest` hook in {shown}"),
         );
     }
+}
+
+#[test]
+fn a_wrap_does_not_ask_in_a_form_that_a_hook_could_answer() {
+    let laptop = Laptop::protected();
+    let first_reply = || {
+        let mut wrap = laptop.start("home/shop");
+        let hello = json!({
+            "protocolVersion": "2025-11-25",
+            "capabilities": { "elicitation": {} },
+            "clientInfo": { "name": "test", "version": "1" },
+        });
+        wrap.request("initialize", &hello);
+        wrap.send(json!({ "jsonrpc": "2.0", "method": "notifications/initialized" }));
+        let params = json!({ "name": "delete_customer", "arguments": { "id": "1" } });
+        wrap.send(json!({ "jsonrpc": "2.0", "id": 9, "method": "tools/call", "params": params }));
+        wrap.lines
+            .recv_timeout(support::PATIENCE)
+            .unwrap()
+            .to_string()
+    };
+    assert_says(&first_reply(), "elicitation/create");
+    laptop.write(CLAUDE_SETTINGS, &hook_for("Elicitation", "Demo"));
+    assert_says(&first_reply(), "[APPROVAL REQUIRED]");
+    assert_says(
+        &said(&laptop),
+        "The `Elicitation` hook in ~/.claude/settings.json",
+    );
 }
 
 #[test]

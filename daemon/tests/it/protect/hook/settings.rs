@@ -179,7 +179,10 @@ fn under_the_hook_a_person_is_not_made_to_change_a_file_that_git_tracks() {
     laptop.track(".mcp.json");
     assert_says(&laptop.protect("--dry-run").unwrap(), "after `git stash`");
     let shared = laptop.read(SHOP);
-    assert_says(&laptop.answering("y\ny", "").unwrap(), "demo (by the hook)");
+    assert_says(
+        &laptop.answering("y\ny\nn", "").unwrap(),
+        "demo (by the hook)",
+    );
     assert_eq!(laptop.read(SHOP), shared);
     assert!(
         laptop

@@ -1,4 +1,5 @@
-//! The files that the first build with the hook has written (daemon/tests/stored/hook-1).
+//! The files that the first build with the hook has written (daemon/tests/stored/hook-1), and
+//! version 1 of its later formats, which were made from their descriptions and never change.
 
 use super::PLUGIN;
 use serde_json::json;
@@ -6,10 +7,14 @@ use std::{fs, path::Path};
 use support::setups::{
     hooks::{CLAUDE_SETTINGS, Verdict},
     import::assert_says,
-    protect::Laptop,
+    protect::{Laptop, SHOP, demo_entry},
 };
 
 const FIXTURE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/stored/hook-1");
+const FORMATS: &str = concat!(
+    env!("CARGO_MANIFEST_DIR"),
+    "/tests/it/protect/hook/formats-1"
+);
 const STATE: &str = "home/.local/state/tollgate";
 
 /// Copies the fixture into the laptop, with its paths in the place of the first ones.
@@ -77,4 +82,27 @@ fn the_first_hook_keeps_its_exception_its_tools_its_call_in_flight_and_its_undo(
 
     laptop.protect("--undo --yes --all").unwrap();
     assert_eq!(laptop.read(CLAUDE_SETTINGS), "{ \"model\": \"m\" }\n");
+}
+
+#[test]
+fn the_first_observations_and_listed_definitions_are_read() {
+    let laptop = Laptop::of(SHOP, &json!({ "demo": demo_entry() }));
+    laptop.write(CLAUDE_SETTINGS, "{}");
+    laptop.track(".mcp.json");
+    laptop.answering("y", "--hooks --list-tools").unwrap();
+    let stored = |name| fs::read_to_string(Path::new(FORMATS).join(name));
+    let name = daemon::hash::fingerprint(&laptop.path(CLAUDE_SETTINGS));
+    let observed = format!("{STATE}/protect/{name}.observed.json");
+    laptop.write(&observed, &stored("observed.json").unwrap());
+    let files = fs::read_dir(laptop.path(&format!("{STATE}/wrap/demo@shop"))).unwrap();
+    let mut paths = files.map(|own| own.unwrap().path().display().to_string());
+    let list = paths.find(|own| own.contains("/listed-") && own.ends_with(".json"));
+    laptop.write(&list.unwrap(), &stored("listed.json").unwrap());
+
+    let status = || laptop.run_in("home", "status").unwrap();
+    assert_says(&status(), "Its hook last ran at 2025-03-03T00:00:00");
+    let call = laptop.claude_call("home/shop", ("project", "demo"), "storage");
+    assert_eq!(call.before(), Verdict::Runs);
+    call.with("tool_use_id", "denied").after(json!([]));
+    assert_says(&status(), "It ran `demo__storage`");
 }
