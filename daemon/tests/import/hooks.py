@@ -135,6 +135,7 @@ def headless(kind: type[Client], stage: Stage) -> None:
         user.client.command = [*usual, *mode]
         user.play(script(mode))
     user.play(approved())
+    stage.expect("although" not in (said := user.tollgate("status")), f"every denial has held, but status says: {said}")
     user.play(without_program())
     if kind is ClaudeCode:
         user.expect_mistakes_are_seen()

@@ -35,6 +35,8 @@ class Server:
     env: dict[str, str]
     dangerous: dict[str, str]
     files: dict[str, str] = field(default_factory=dict)
+    # Versions of Python packages without which the server does not start.
+    needs: list[str] = field(default_factory=list)
 
 
 class Command(NamedTuple):
@@ -67,7 +69,7 @@ def install(server: Server) -> Path:
         else:
             run(locked, HERE.parent / "agents/requirements-uv.txt", TARGET / "uv")
             run(sys.executable, "-m", "venv", "--without-pip", folder)
-            run(TARGET / "uv/bin/uv", "pip", "install", "--quiet", "--python", folder / "bin/python", wanted)
+            run(TARGET / "uv/bin/uv", "pip", "install", "--quiet", "--python", folder / "bin/python", wanted, *server.needs)
         stamp.write_text(wanted)
     return folder / programs / server.program
 
