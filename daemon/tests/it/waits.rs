@@ -283,9 +283,9 @@ fn the_manuals_short_window_paces_a_fast_agent_under_a_minutes_limit() {
     let _simulation = Simulation::start();
     let server = upstream();
     let token = new_token();
-    let mut pace = rolling(2, "4s", Some("5s"));
+    let mut pace = rolling(2, "4s", Some("10s"));
     pace["counter"] = "pace".into();
-    let tools = json!({ "echo": { "limits": [pace, rolling(30, "minute", Some("5s"))] } });
+    let tools = json!({ "echo": { "limits": [pace, rolling(30, "minute", Some("10s"))] } });
     let servers = json!({ "s": { "url": server.url() } });
     let gate = Gate::start(&config(&servers, &tools, &[&token]));
     for call in 0..70 {

@@ -147,15 +147,15 @@ fn move_in(laptop: &Laptop, fixture: &Home, below: &Path) {
 fn the_hook_keeps_its_exception_its_call_in_flight_and_its_undo_beside_a_killed_wrap() {
     let laptop = Laptop::with("home/shop/README", "");
     move_in(&laptop, &AA4567E.home("protect"), Path::new(""));
-    assert_has(
-        laptop.run_in("home/shop", "status").unwrap(),
-        &["Claude Code: all its MCP tools are guarded."],
-    );
     let call = |tool, id: &str| {
         let call = laptop.claude_call("home/shop", ("plugin", "plugin:shop:till"), tool);
         call.with("tool_use_id", id)
     };
     assert_eq!(call("delete_order", "2").before(), Verdict::Runs);
+    assert_has(
+        laptop.run_in("home/shop", "status").unwrap(),
+        &["Claude Code: all its MCP tools are guarded."],
+    );
 
     // The stored call is made to outlast this test.
     let in_flight = "home/.local/state/tollgate/wrap/till@user/in-flight.json";

@@ -145,6 +145,14 @@ pub(super) fn plain(identity: u128, max: u64) -> Limit {
     }
 }
 
+/// A limit with a `key`, whose leases are not renewed, so that its counters become idle.
+fn with_key(identity: u128, max: u64) -> Limit {
+    Limit {
+        has_key: true,
+        ..plain(identity, max)
+    }
+}
+
 pub(super) fn charge(limit: &Arc<Limit>, amount: u64) -> Charge<'_> {
     Charge {
         limit,
@@ -648,7 +656,7 @@ fn distinct_keys_are_bounded_and_refused_ones_leave_nothing_behind() {
 #[test]
 fn beyond_counters_max_new_counters_are_refused_as_overloaded_until_old_ones_are_swept() {
     run(async {
-        let limit = Arc::new(plain(1, 30));
+        let limit = Arc::new(with_key(1, 30));
         let limiter = node_of(4, &[&limit]).await;
         for (key, grant) in (0..).zip(["a", "b", "c", "d"]) {
             let mut charge = keyed(&limit, key, 100);

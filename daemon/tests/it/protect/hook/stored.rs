@@ -11,10 +11,7 @@ use support::setups::{
 };
 
 const FIXTURE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/stored/hook-1");
-const FORMATS: &str = concat!(
-    env!("CARGO_MANIFEST_DIR"),
-    "/tests/it/protect/hook/formats-1"
-);
+const FORMATS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/stored/hook-observed-1");
 const STATE: &str = "home/.local/state/tollgate";
 
 /// Copies the fixture into the laptop, with its paths in the place of the first ones.

@@ -31,7 +31,7 @@ pub(super) async fn advance(node: &Node, now: Now) {
 #[test]
 fn an_idle_counter_keeps_its_lease_and_wakes_exactly() {
     run(async {
-        let limit = Arc::new(plain(1, 100));
+        let limit = Arc::new(with_key(1, 100));
         let node = node(&[&limit]).await;
         admit(&node, charge(&limit, 1), START).await.unwrap();
         assert_eq!(used(&node, &limit), 4);
@@ -60,7 +60,7 @@ fn an_idle_counter_keeps_its_lease_and_wakes_exactly() {
 #[test]
 fn counters_at_rest_are_kept_until_the_ledger_was_heard_to_be_past_their_window() {
     run(async {
-        let limit = Arc::new(plain(1, 100));
+        let limit = Arc::new(with_key(1, 100));
         let node = node(&[&limit]).await;
         admit(&node, charge(&limit, 3), START).await.unwrap();
         for ms in [100, 1_500, 3_000, 6_000] {
@@ -73,6 +73,28 @@ fn counters_at_rest_are_kept_until_the_ledger_was_heard_to_be_past_their_window(
         assert_eq!(node.shared.idle.len(), 1);
         node.memory().set_mode(LedgerMode::Answers);
         node.sweep(later(60_600)).await;
+        assert!(node.is_empty());
+    });
+}
+
+#[test]
+fn a_lease_is_renewed_after_its_window_and_dropped_when_the_calls_have_ended() {
+    run(async {
+        let limit = Arc::new(plain(1, 100));
+        let node = node(&[&limit]).await;
+        admit(&node, charge(&limit, 1), START).await.unwrap();
+        for ms in [100, 6_000, 61_000] {
+            advance(&node, later(ms)).await;
+        }
+        let leases = node.memory().leases();
+        admit(&node, charge(&limit, 1), later(70_000))
+            .await
+            .unwrap();
+        assert_eq!(node.memory().leases(), leases);
+        for minutes in 2..6 {
+            advance(&node, later(minutes * 60_000 + 1_000)).await;
+            node.sweep(later(minutes * 60_000 + 2_000)).await;
+        }
         assert!(node.is_empty());
     });
 }
@@ -99,7 +121,7 @@ fn a_lost_answer_costs_nothing_but_time() {
 #[test]
 fn recalls_are_obeyed_at_rest_too_and_news_ends_a_refusal() {
     run(async {
-        let limit = Arc::new(plain(1, 12));
+        let limit = Arc::new(with_key(1, 12));
         let node = node(&[&limit]).await;
         admit(&node, charge(&limit, 1), START).await.unwrap();
         let (key, window) = (charge(&limit, 1).key, MINUTE.id(START.unix_ms));

@@ -5,7 +5,7 @@ use super::*;
 #[test]
 fn a_grant_leaves_a_quarter_of_the_counters_to_others_until_its_own_are_swept() {
     run(async {
-        let limit = Arc::new(plain(1, 30));
+        let limit = Arc::new(with_key(1, 30));
         let limiter = node_of(8, &[&limit]).await;
         let begin = async |grant, keys: std::ops::Range<u128>, at| {
             let mut begun = 0;
