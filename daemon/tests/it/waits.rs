@@ -368,25 +368,27 @@ fn shadow_mode_records_the_denials_that_a_rolling_limit_would_make() {
 }
 
 #[test]
-fn shadow_mode_neither_delays_nor_records_a_call_that_would_wait() {
+fn shadow_mode_delays_no_call_and_records_each_that_does_not_fit_at_once() {
     let _simulation = Simulation::start();
     let server = upstream();
     let token = new_token();
-    let limited = |window| json!({ "limits": [rolling(1, window, Some("30s"))] });
-    let tools = json!({ "echo": limited("20s"), "list_customers": limited("hour") });
+    let by_text =
+        json!({ "counter": "c", "window": "hour", "max": 9, "key": "args.text", "keys_max": 2 });
+    let tools = json!({
+        "list_customers": { "limits": [rolling(2, "20s", Some("30s"))] },
+        "echo": { "limits": [by_text] },
+    });
     let keys = json!({ "mode": "shadow", "tools": tools });
     let server = json!({ "url": server.url() });
     let gate = Gate::start(&setups::rules::config(&server, keys, &[&token]));
-    for (tool, expected) in [("echo", "allow"), ("list_customers", "shadow")] {
-        for _ in 0..3 {
-            assert_eq!(
-                gate.client("s", &token).call(tool, json!({})).denial(),
-                None
-            );
+    for tool in ["list_customers", "echo"] {
+        for text in ["a", "b", "c", "d"] {
+            let reply = gate.client("s", &token).call(tool, json!({ "text": text }));
+            assert_eq!(reply.denial(), None);
         }
-        for line in &gate.audit(3, |line| line["tool"] == tool)[1..] {
-            assert_eq!(line["decision"], expected);
-            assert!(line["waited_us"].is_null());
-        }
+        let lines = gate.audit(4, |line| line["tool"] == tool);
+        let decisions: Vec<_> = lines.iter().map(|line| &line["decision"]).collect();
+        assert_eq!(decisions, ["allow", "allow", "shadow", "shadow"], "{tool}");
+        assert!(lines.iter().all(|line| line["waited_us"].is_null()));
     }
 }

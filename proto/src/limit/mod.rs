@@ -141,12 +141,6 @@ impl Limit {
         self.wait_ms > 0 && !self.counts_only
     }
 
-    /// Whether a refused call would wait instead of being denied, if the limit were enforced.
-    pub fn would_delay(&self, retry_after_ms: Option<u64>) -> bool {
-        let is_soon = retry_after_ms.map_or(self.kind == Kind::InFlight, |ms| ms <= self.wait_ms);
-        self.wait_ms > 0 && is_soon
-    }
-
     /// Whether the ledger refuses what exceeds `max`. It does so for a rolling limit in shadow mode
     /// too, because only the ledger knows what has left the span. The call is then not denied.
     pub fn is_bounded_by_ledger(&self) -> bool {

@@ -428,9 +428,10 @@ fn known_denial<'a: 'c, 'c>(
 ) -> Option<Denial<'a>> {
     let refused = charges.into_iter().filter_map(|charge| {
         // A call may wait for a limit that is used up now.
-        let amount = Some(charge.amount).filter(|amount| *amount > 0 && !charge.limit.delays())?;
+        let amount =
+            Some(charge.amount).filter(|amount| *amount > 0 && charge.limit.wait_ms == 0)?;
         let hint = usage.known_refusal(charge.limit, charge.key, amount, unix_ms)?;
-        (!charge.limit.would_delay(hint)).then_some((charge, hint))
+        Some((charge, hint))
     });
     let (charge, hint) = refused.min_by_key(|(_, hint)| std::cmp::Reverse(*hint))?;
     let used = usage.used(charge.limit, charge.key, unix_ms);

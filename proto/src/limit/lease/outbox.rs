@@ -15,8 +15,6 @@ use std::collections::{BTreeMap, VecDeque};
 
 /// Most messages in flight.
 const MESSAGES_MAX: usize = 16;
-/// Most messages in flight to a slow leader, if a call waits for the next one.
-const MESSAGES_FOR_CALLS: usize = 3;
 /// A leader is slow if a message takes this much longer than the way to it.
 const SLOW_NS: u64 = 100 * MS;
 
@@ -137,11 +135,10 @@ impl Outbox {
         let is_slow = takes_ns > SLOW_NS.saturating_add(round_trip.ns());
         // A full message would not become larger by waiting.
         let is_full = self.requests.len().max(self.balances.len()) >= LEASE_BATCH_MAX;
-        let first = self.requests.front();
-        if !is_slow || is_full {
+        // A call that waited for an earlier message would take two commits, which a slow disk makes too long.
+        let is_awaited = (self.requests.front()).is_some_and(|first| first.request.waiting);
+        if !is_slow || is_full || is_awaited {
             MESSAGES_MAX
-        } else if first.is_some_and(|first| first.request.waiting) {
-            MESSAGES_FOR_CALLS
         } else {
             1
         }
@@ -285,7 +282,8 @@ mod tests {
         assert!(send(&mut outbox, false, 200).is_none());
         assert!(send(&mut outbox, false, 300).is_none());
         assert_eq!(send(&mut outbox, true, 400).unwrap().requests.len(), 3);
-        assert!(send(&mut outbox, true, 500).is_none());
+        assert!(send(&mut outbox, false, 500).is_none());
+        assert!(send(&mut outbox, true, 600).is_some());
     }
 
     #[test]

@@ -495,12 +495,13 @@ fn records_shadow(
     let Some(limit) = charge.map(|own| own.limit).filter(|own| own.counts_only) else {
         return false;
     };
-    let is_denial = !limit.would_delay(refused.retry_after_ms);
-    if is_denial {
-        recorder.shadow(&limit_denial(refused, limit, policy));
-    }
+    // No call waits in shadow mode, so nothing tells whether `wait` would have saved this one.
+    recorder.shadow(&match refused.code {
+        Code::Rule => policy.keys_denial(limit),
+        _ => limit_denial(refused, limit, policy),
+    });
     charges.remove(refused.index);
-    if is_denial && policy.is_shadow() {
+    if policy.is_shadow() {
         charges.retain(|charge| !charge.limit.counts_only);
     }
     true

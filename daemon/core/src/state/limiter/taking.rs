@@ -165,7 +165,7 @@ impl LimiterState {
             self.deactivate(&counter, now);
         }
         let is_reached = short.code == Code::Limit && limit.is_bounded_by_ledger();
-        if limit.counts_only && !is_reached {
+        if limit.counts_only && !is_reached && short.code != Code::Rule {
             return Ok(None);
         }
         if short.code != Code::Unreachable {
