@@ -87,7 +87,7 @@ pub fn run(args: &ProtectArgs) -> anyhow::Result<ExitCode> {
     let mut request = Request {
         installs_hooks: args.hooks || may_ask && wants_hooks()?,
         replaces_trusted_hook: false,
-        spares_tracked: is_guided,
+        spares_tracked: is_guided || args.list_tools && args.files.is_empty(),
         files: args.files.clone(),
         posture: args.posture,
         include: args.include.clone(),

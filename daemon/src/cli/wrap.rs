@@ -325,7 +325,7 @@ fn setup(args: &WrapArgs, mut used: PolicyInUse) -> anyhow::Result<Setup> {
         has_other_answerer: args
             .entry
             .client
-            .is_some_and(|app| has_rival(app, folder.as_ref(), Rivalry::AnswersWrap)),
+            .is_some_and(|app| has_rival(app, folder.as_ref(), Rivalry::AnswersWrap, None)),
     };
     if let Some(name) = &used.name_in_approvals {
         server_label = server_label.replacen(&used.server, name, 1);

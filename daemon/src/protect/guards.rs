@@ -238,7 +238,7 @@ impl Hooks {
         let rivals: BTreeSet<_> = home
             .iter()
             .chain(projects.iter().copied())
-            .flat_map(|own| settings.rivals(client, own, own))
+            .flat_map(|own| settings.rivals(client, own, own, None))
             .collect();
         let matters = |own: &&RivalHook| installed.is_some() || own.rivalry == Rivalry::AnswersWrap;
         to.notes
@@ -273,11 +273,11 @@ impl Hooks {
     }
 }
 
-/// Whether somebody else's hook can do this to the calls of a client in a folder.
-pub(crate) fn has_rival(app: App, folder: &Path, rivalry: Rivalry) -> bool {
+/// Whether somebody else's hook can do this to a call of a client in a folder, or else to any.
+pub(crate) fn has_rival(app: App, folder: &Path, rivalry: Rivalry, call: Option<&str>) -> bool {
     HookClient::of(app).is_some_and(|client| {
         let main = Project::at(folder).folder_in_clone;
-        let rivals = HookSettings::default().rivals(client, folder, &main);
+        let rivals = HookSettings::default().rivals(client, folder, &main, call);
         rivals.iter().any(|own| own.rivalry == rivalry)
     })
 }

@@ -34,7 +34,7 @@ use super::{
 use crate::{
     audit::DirectoryTrail,
     catalog::NAME_ONLY,
-    client_files::hooks::{HookClient, Phase, Rivalry},
+    client_files::hooks::{HookClient, Phase, Rivalry, TOOL_PREFIX},
     pins::PinStore,
     sys::programs::shell_word,
     view::{PinMode, ServerRules},
@@ -157,13 +157,15 @@ impl Report<'_> {
             definitions.push(definition(tool, self.arguments.get()));
         }
         let app = self.client.app();
+        let name = format!("{TOOL_PREFIX}{}", self.name);
         ReportedCall {
             id: self.id.clone(),
             tool,
             arguments: self.arguments,
             definitions,
             remedies,
-            can_ask: self.can_ask && !has_rival(app, &self.folder, Rivalry::AnswersHook),
+            can_ask: self.can_ask
+                && !has_rival(app, &self.folder, Rivalry::AnswersHook, Some(&name)),
         }
     }
 }

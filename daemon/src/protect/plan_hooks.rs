@@ -107,6 +107,11 @@ impl Plan {
         }
         if !request.replaces_trusted_hook && all.may_be_trusted(client) {
             self.kept_hook = Some(client.name());
+            // With such a command, the hook goes on denying every call.
+            self.has_failed |= matches!(
+                all.gap(client),
+                Some(HookGap::ProgramGone(_) | HookGap::ProgramTooOld(_))
+            );
             self.remarks.push(format!(
                 "warning: the hook in {} keeps its command, because {} would skip a new one until you trust that: \
                  `tollgate protect --hooks` in a terminal offers to replace it",

@@ -91,6 +91,10 @@ def sessions(stage: Stage) -> None:
     expect_judges(after_stash, "hook")
     stage.expect("Codex: all its MCP tools are guarded." in (said := user.tollgate("status")), f"status says: {said}")
 
+    profile = write(user.home / ".codex/work.config.toml", "[features]\nhooks = false\n")
+    stage.expect("turns its hook off" in (said := user.tollgate("status")), f"beside a profile without hooks, status says: {said}")
+    profile.unlink()
+
     hooks = user.home / ".codex/hooks.json"
     settings = json.loads(hooks.read_text())
     settings["hooks"]["Stop"] = [{"hooks": [{"type": "command", "command": "true", "timeout": "10"}]}]

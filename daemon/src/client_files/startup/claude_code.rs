@@ -137,8 +137,12 @@ pub(super) fn has_managed_profile() -> bool {
 }
 
 /// `main` is the project in the main worktree, whose personal settings apply in the others too.
+/// Those at the top of a repository apply in all its folders.
 pub(super) fn own_settings(project: Option<&Path>, main: Option<&Path>) -> Vec<PathBuf> {
-    let personal = main.into_iter().chain(project);
+    let personal = main.into_iter().chain(project).flat_map(|folder| {
+        let top = folder.ancestors().find(|own| own.join(".git").exists());
+        top.filter(|top| *top != folder).into_iter().chain([folder])
+    });
     let personal = personal.map(|own| joined(own, CLAUDE_LOCAL_SETTINGS));
     let shared = project.map(|own| joined(own, CLAUDE_SETTINGS));
     let of_user = places::in_home(CLAUDE_SETTINGS);
@@ -152,10 +156,7 @@ pub(super) fn hook_files(reader: &mut Reader, mut files: Vec<PathBuf>, at: &Path
     let mut roots = [named_roots(&named), skill_roots(at)].concat();
     let installed = installed_plugins(reader);
     for (id, copies) in members(&installed["plugins"]) {
-        if switch_of(&settings, id) != Some(&Value::Bool(false)) {
-            let paths = items(copies).filter_map(|copy| copy["installPath"].as_str());
-            roots.extend(paths.map(PathBuf::from));
-        }
+        roots.extend(plugin_root(copies, switch_of(&settings, id), at).map(Path::to_owned));
     }
     for root in roots {
         let manifest = reader.first(APP, vec![manifest_of(&root)]);
@@ -227,6 +228,20 @@ fn switch_of<'s>(settings: &'s [Rc<Value>], plugin: &str) -> Option<&'s Value> {
         .find_map(|file| file["enabledPlugins"].get(plugin))
 }
 
+/// Where the copy of an installed plugin is that runs in a folder, if one does.
+fn plugin_root<'c>(copies: &'c Value, switch: Option<&Value>, folder: &Path) -> Option<&'c Path> {
+    let of_project = items(copies).find(|copy| {
+        copy["projectPath"]
+            .as_str()
+            .is_some_and(|path| folder.starts_with(path))
+    });
+    let copy = of_project
+        .or_else(|| items(copies).find(|copy| copy["projectPath"].is_null()))
+        .or_else(|| switch.and(copies.get(0)))?;
+    let root = copy["installPath"].as_str().map(Path::new);
+    root.filter(|_| switch != Some(&Value::Bool(false)))
+}
+
 fn add_plugins(launch: &mut Launch, reader: &mut Reader, settings: &[Rc<Value>]) {
     let installed = installed_plugins(reader);
     let markets = reader.first(
@@ -234,19 +249,7 @@ fn add_plugins(launch: &mut Launch, reader: &mut Reader, settings: &[Rc<Value>])
         places::in_home(&format!("{CLAUDE_PLUGINS}/known_marketplaces.json")),
     );
     for (id, copies) in members(&installed["plugins"]) {
-        let switch = switch_of(settings, id);
-        let of_project = items(copies).find(|copy| {
-            copy["projectPath"]
-                .as_str()
-                .is_some_and(|path| launch.folder.starts_with(path))
-        });
-        let copy = of_project
-            .or_else(|| items(copies).find(|copy| copy["projectPath"].is_null()))
-            .or_else(|| switch.and(copies.get(0)));
-        let root = copy
-            .and_then(|copy| copy["installPath"].as_str())
-            .map(Path::new);
-        let Some(root) = root.filter(|_| switch != Some(&Value::Bool(false))) else {
+        let Some(root) = plugin_root(copies, switch_of(settings, id), &launch.folder) else {
             continue;
         };
         let (name, market) = id.split_once('@').unwrap_or((id, ""));

@@ -120,11 +120,29 @@ impl HookSettings {
             Some(HookGap::Unreviewed) => return self.switch(client, project, main).or(own),
             Some(_) => return own,
         }
-        let gap = match self.list(client, project) {
-            Some(list) => Some(gap_in_list(client, list)?),
-            None => own,
+        let switch = self.switch(client, project, main);
+        let Some(list) = self.list(client, project) else {
+            return switch.or(own);
         };
-        self.switch(client, project, main).or(gap)
+        // The client was asked without a profile, so its list cannot show what one turns off.
+        let is_of_profile = |gap: &HookGap| {
+            matches!(gap, HookGap::TurnedOff { file, .. }
+                if *file != codex_config() && origin::user_files(client.app()).contains(file))
+        };
+        match gap_in_list(client, list) {
+            Some(gap) => switch.or(Some(gap)),
+            None => switch.filter(is_of_profile),
+        }
+    }
+
+    /// The user's file of hooks, and what the client has noted of her reviews.
+    pub(crate) fn text(client: HookClient) -> String {
+        let mut text = read(&client.settings()).ok().flatten().unwrap_or_default();
+        if client.habits().reviews_hooks {
+            let config = Reader::default().first(client.app(), vec![codex_config()]);
+            text += &config["hooks"]["state"].to_string();
+        }
+        text
     }
 
     /// Whether a new command could turn off a hook that the client runs now.

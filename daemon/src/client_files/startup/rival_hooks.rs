@@ -4,6 +4,7 @@
 
 use super::{HookSettings, claude_code, reader::items};
 use crate::client_files::hooks::{HookClient, Rivalry, program_of_handler};
+use regex_automata::meta::Regex;
 use serde_json::Value;
 use std::{
     collections::BTreeSet,
@@ -18,12 +19,14 @@ pub(crate) struct RivalHook {
 }
 
 impl HookSettings {
-    /// Those that run in a folder. `main` is the same folder in the main worktree.
+    /// Those that run in a folder, for the call of this name or else for any. `main` is the same
+    /// folder in the main worktree.
     pub(crate) fn rivals(
         &mut self,
         client: HookClient,
         folder: &Path,
         main: &Path,
+        call: Option<&str>,
     ) -> BTreeSet<RivalHook> {
         let files = match client {
             HookClient::ClaudeCode => {
@@ -41,7 +44,7 @@ impl HookSettings {
             let objects = items(declared).chain([declared, &declared["hooks"]]);
             for &(event, rivalry) in client.habits().rival_events {
                 let mut groups = objects.clone().flat_map(|own| items(&own[event]));
-                if groups.any(|group| is_rival(group, rivalry)) {
+                if groups.any(|group| is_rival(group, rivalry, call)) {
                     all.insert(RivalHook {
                         rivalry,
                         event,
@@ -55,12 +58,19 @@ impl HookSettings {
 }
 
 /// The client does not wait for the answer of a handler with `async`.
-fn is_rival(group: &Value, rivalry: Rivalry) -> bool {
-    let can_answer = |own: &Value| own["async"] != true && program_of_handler(own).is_none();
+fn is_rival(group: &Value, rivalry: Rivalry, call: Option<&str>) -> bool {
+    let can_answer = |own: &Value| {
+        // `if` has a rule of permission, such as `Bash(git *)`.
+        let tool_of_rule = own["if"].as_str().and_then(|rule| rule.split('(').next());
+        own["async"] != true
+            && program_of_handler(own).is_none()
+            && tool_of_rule.is_none_or(may_match_mcp_tool)
+    };
     // The matcher of a form is compared with the name of a server.
     let matcher = group["matcher"].as_str().unwrap_or_default();
-    let may_match = rivalry == Rivalry::AnswersWrap || may_match_mcp_tool(matcher);
-    may_match && items(&group["hooks"]).any(can_answer)
+    let is_matched = rivalry == Rivalry::AnswersWrap
+        || may_match_mcp_tool(matcher) && call.is_none_or(|name| may_match(matcher, name));
+    is_matched && items(&group["hooks"]).any(can_answer)
 }
 
 /// Only a plain list of the client's own tools surely does not. All else is a regular expression.
@@ -70,6 +80,12 @@ fn may_match_mcp_tool(matcher: &str) -> bool {
             && name.chars().all(|c| c.is_ascii_alphanumeric())
     };
     !matcher.split(['|', ',']).map(str::trim).all(is_own_tool)
+}
+
+/// A matcher may be a list of names, or use a syntax of JavaScript that is unknown here.
+fn may_match(matcher: &str, name: &str) -> bool {
+    matcher.split(['|', ',']).any(|own| own.trim() == name)
+        || Regex::new(matcher).map_or(true, |regex| regex.is_match(name))
 }
 
 #[cfg(test)]
@@ -83,6 +99,17 @@ mod tests {
         }
         for matcher in ["Bash", "Edit|Write", "Edit, Write"] {
             assert!(!may_match_mcp_tool(matcher), "{matcher}");
+        }
+    }
+
+    #[test]
+    fn a_matcher_counts_for_the_calls_that_it_matches_and_in_doubt() {
+        let call = "mcp__db__drop";
+        for matcher in ["", "*", "mcp__db__.*", "Bash, mcp__db__drop", "^(?!Bash)"] {
+            assert!(may_match(matcher, call), "{matcher}");
+        }
+        for matcher in ["^Bash$", "Bash.*", "mcp__memory__.*"] {
+            assert!(!may_match(matcher, call), "{matcher}");
         }
     }
 }

@@ -22,12 +22,12 @@ pub(super) fn of_gap(client: HookClient, gap: &HookGap) -> String {
             "it ignores {file} and the hook in it because of a mistake there: `claude doctor` names it"
         ),
         HookGap::ProgramTooOld(program) => format!(
-            "its hook starts {program}, which is too old, so its MCP calls are denied: run `tollgate protect`"
+            "its hook starts {program}, which is too old, so its MCP calls are denied: run `tollgate protect` in a terminal"
         ),
         HookGap::Edited => format!("its hook in {file} was changed: run `tollgate protect`"),
         HookGap::ProgramGone(program) => {
             format!(
-                "its hook starts {program}, which is gone, so its MCP calls are denied: run `tollgate protect`"
+                "its hook starts {program}, which is gone, so its MCP calls are denied: run `tollgate protect` in a terminal"
             )
         }
         HookGap::Unreviewed => {

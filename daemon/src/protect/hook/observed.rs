@@ -5,7 +5,7 @@
 
 use super::report::Report;
 use crate::{
-    client_files::{hooks::HookClient, read},
+    client_files::{hooks::HookClient, startup::HookSettings},
     clock,
     hash::fingerprint,
     limiter::ReportedCallId,
@@ -32,20 +32,19 @@ pub(in crate::protect) struct Observations {
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
 pub(in crate::protect) struct Moment {
     pub unix_ms: u64,
-    /// The fingerprint of the client's file of hooks at that time.
+    /// The fingerprint of the client's file of hooks at that time, and of its reviews.
     settings: String,
 }
 
 impl Moment {
     fn now(client: HookClient) -> Self {
-        let text = read(&client.settings()).ok().flatten();
         Self {
             unix_ms: clock::now().unix_ms,
-            settings: fingerprint(&text.unwrap_or_default()),
+            settings: fingerprint(&HookSettings::text(client)),
         }
     }
 
-    /// Whether the client's file of hooks is still as it was then.
+    /// Whether the client's hooks are still as they were then.
     pub(in crate::protect) fn has_present_settings(&self, client: HookClient) -> bool {
         self.settings == Self::now(client).settings
     }

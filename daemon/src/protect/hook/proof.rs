@@ -10,7 +10,7 @@ use super::{
     server::HookedServer,
 };
 use crate::{
-    client_files::hooks::HookClient,
+    client_files::{hooks::HookClient, origin},
     pins::PinStore,
     protect::{
         running::{self, Processes, RunningWrap},
@@ -19,6 +19,7 @@ use crate::{
 };
 use proto::scan::Object;
 use std::{
+    path::Path,
     process, thread,
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
@@ -28,6 +29,8 @@ const LIST_POLLS: usize = 50;
 const LIST_POLL: Duration = Duration::from_millis(20);
 /// Some file systems tell the time of a file no more exactly than this.
 const FILE_TIME_PRECISION: Duration = Duration::from_secs(1);
+/// A session starts its servers within this time, in which nobody changes a file and opens another.
+const START_TIME: Duration = Duration::from_secs(2);
 
 pub(super) fn is_judged_by_wrap(report: &Report<'_>, server: &HookedServer) -> bool {
     let described = running::all()
@@ -94,8 +97,40 @@ fn may_be_of_session(
         || wrap.folder == report.folder
         || server.has_only_entry(&wrap.id);
     // A session that is resumed keeps its id, and may be older than its client's process.
-    let is_rewritten_later = server.is_rewritten_since(began.max(client_start));
-    is_in_folder && began <= started + FILE_TIME_PRECISION && !is_rewritten_later
+    let opened = began.max(client_start);
+    is_in_folder
+        && began <= started + FILE_TIME_PRECISION
+        && !server.is_rewritten_since(opened)
+        && !may_have_read_other_files(report, opened, started)
+}
+
+/// Whether the session's server may come from other files than those that started this wrap.
+fn may_have_read_other_files(report: &Report<'_>, opened: SystemTime, started: SystemTime) -> bool {
+    let is_changed = |path: &Path, since: SystemTime| last_change(path) > Some(since + START_TIME);
+    let project_files = report.project_files();
+    if started <= opened + START_TIME {
+        return project_files.iter().any(|file| is_changed(file, started));
+    }
+    // A later wrap may be another session's. Only its folder shows that a file was deleted.
+    let home = std::env::home_dir().unwrap_or_default();
+    let nearest = (project_files.iter())
+        .filter_map(|file| file.ancestors().find(|own| own.exists()))
+        .filter(|own| !home.starts_with(own));
+    let user_files = origin::user_files(report.client.app());
+    let mut paths = nearest.chain(user_files.iter().map(|own| &**own));
+    paths.any(|path| is_changed(path, opened))
+}
+
+/// Unlike the time of modification, this also shows that a file was moved or copied back.
+fn last_change(path: &Path) -> Option<SystemTime> {
+    let metadata = path.metadata().ok()?;
+    #[cfg(unix)]
+    {
+        let seconds = std::os::unix::fs::MetadataExt::ctime(&metadata);
+        Some(UNIX_EPOCH + Duration::from_secs(seconds.try_into().ok()?))
+    }
+    #[cfg(not(unix))]
+    metadata.modified().ok()
 }
 
 fn lists(wrap: &RunningWrap, client: HookClient, tool: &str) -> bool {

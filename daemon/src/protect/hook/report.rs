@@ -1,7 +1,10 @@
 //! What a client tells its hook about a call.
 
 use crate::{
-    client_files::hooks::{HookClient, ResultForm, TOOL_PREFIX},
+    client_files::{
+        hooks::{HookClient, ResultForm, TOOL_PREFIX},
+        origin,
+    },
     limiter::ReportedCallId,
     protect::repository::real_path,
 };
@@ -153,6 +156,18 @@ impl<'a> Report<'a> {
         };
         let of_id = of_id.and_then(|ms| UNIX_EPOCH.checked_add(Duration::from_millis(ms)));
         of_id.or_else(|| self.transcript.as_ref()?.metadata().ok()?.created().ok())
+    }
+
+    /// The files of projects from which the client can have started the server. One that lacks the
+    /// entry now, or is missing, may have had it.
+    pub(super) fn project_files(&self) -> Vec<PathBuf> {
+        if (self.server.as_ref()).is_some_and(|named| named.source != "project") {
+            return Vec::new();
+        }
+        let app = self.client.app();
+        let user_files = origin::user_files(app);
+        let files = (self.folder.ancestors()).flat_map(|above| origin::project_files(app, above));
+        files.filter(|file| !user_files.contains(file)).collect()
     }
 
     /// The JSON of the call's result in the form of MCP. Claude Code reports only the content, or

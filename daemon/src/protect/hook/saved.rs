@@ -25,7 +25,7 @@ pub(super) fn screen_files(
     let folder = format!("{}{FOLDER}", report.id.session);
     let names = names_behind(&folder, result);
     ensure!(
-        names == names_behind(FOLDER, result),
+        !names_file_of_other_session(report, result),
         "its client has saved it outside this session's folder: ask for a smaller result"
     );
     for name in names {
@@ -53,14 +53,31 @@ pub(super) fn screen_files(
     Ok(notes)
 }
 
+/// A client that keeps no transcript saves results under another id than it reports. Any other text
+/// that looks like such a path is a server's.
+fn names_file_of_other_session(report: &Report<'_>, result: &str) -> bool {
+    let projects = report.client.settings().with_file_name("projects");
+    let mut places = result.match_indices(FOLDER).filter_map(|(at, _)| {
+        let mut above = result[..at].rsplit('/');
+        let session = above.next().filter(|own| *own != report.id.session)?;
+        let folder = projects.join(above.next()?).join(session);
+        Some((
+            folder.join(FOLDER.trim_matches('/')),
+            first_name(&result[at + FOLDER.len()..])?,
+        ))
+    });
+    places.any(|(folder, name)| folder.join(name).is_file())
+}
+
 fn names_behind<'t>(folder: &str, text: &'t str) -> BTreeSet<&'t str> {
+    text.split(folder).skip(1).filter_map(first_name).collect()
+}
+
+/// The name of a saved result, if the text begins with one.
+fn first_name(text: &str) -> Option<&str> {
     let is_of_name = |c: char| c.is_ascii_alphanumeric() || "._-".contains(c);
-    let rests = text.split(folder).skip(1);
-    let names = rests.filter_map(|rest| rest.split(|c| !is_of_name(c)).next());
-    names
-        .filter(|name| name.starts_with("mcp-"))
-        .map(|name| name.trim_end_matches('.'))
-        .collect()
+    let name = text.split(|c| !is_of_name(c)).next()?;
+    name.starts_with("mcp-").then(|| name.trim_end_matches('.'))
 }
 
 #[cfg(test)]

@@ -8,7 +8,6 @@ use crate::{
     client_files::{
         app::{self, TRANSPORT_KEYS},
         hooks::HookClient,
-        origin,
     },
     protect::{
         discovery, entry,
@@ -86,15 +85,7 @@ impl HookedServer {
 
     /// A checkout replaces a project's file under a running client, whose servers stay.
     fn change_since_start(&self, report: &Report<'_>) -> Option<EntryDoubt> {
-        if (report.server.as_ref()).is_some_and(|named| named.source != "project") {
-            return None;
-        }
-        // A file that lacks the entry now may have had it.
-        let app = self.client.app();
-        let user_files = origin::user_files(app);
-        let files = (self.folder.ancestors()).flat_map(|above| origin::project_files(app, above));
-        let (written_s, file) = files
-            .filter(|file| !user_files.contains(file))
+        let (written_s, file) = (report.project_files().into_iter())
             .filter_map(|file| Some((unix_s(file.metadata().ok()?.modified().ok()?), file)))
             .max()?;
         let started_s = Processes::new()?.start_of_own_client()?;

@@ -394,6 +394,9 @@ fn a_result_that_claude_code_has_saved_is_masked_in_its_file() {
     assert!(laptop.read(file).starts_with("order 7, [masked secret"));
     assert_eq!(call.after(pointer.clone()), Value::Null);
 
+    let mention = json!("Wrote /home/ana/.claude/projects/shop/3/tool-results/mcp-report.json");
+    assert!(call.after(mention).is_null());
+
     // Without a saved session, the folder has another name than the session.
     let of_unsaved_session = call.with("session_id", "2").after(pointer).to_string();
     assert_says(&of_unsaved_session, "withholds it");

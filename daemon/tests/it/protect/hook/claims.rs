@@ -45,6 +45,13 @@ fn a_hook_counts_once_it_has_run_with_the_present_settings() {
 
     laptop.codex_call("home/shop", "till__list_orders").before();
     assert_eq!(guard_of(&laptop, "Codex")["guarded"], "all");
+    laptop.write(
+        "home/.codex/config.toml",
+        "[hooks.state.a]\nenabled = false\n",
+    );
+    assert_eq!(guard_of(&laptop, "Codex")["guarded"], "none");
+    laptop.codex_call("home/shop", "till__list_orders").before();
+    assert_eq!(guard_of(&laptop, "Codex")["guarded"], "all");
     let mut settings = laptop.json(CODEX_HOOKS);
     settings["hooks"]["Stop"] = json!([{ "hooks": [{ "command": "true", "timeout": "10" }] }]);
     laptop.write(CODEX_HOOKS, &settings.to_string());
@@ -101,6 +108,27 @@ fn a_call_waits_where_another_hook_could_answer_for_the_user() {
             &format!("`PermissionRequest` hook in {shown}"),
         );
     }
+}
+
+#[test]
+fn another_hook_counts_in_all_folders_of_its_repository_and_for_its_own_calls_only() {
+    let laptop = hooked();
+    laptop.write("home/shop/.git/HEAD", "");
+    laptop.write("home/shop/web/README", "");
+    let copy =
+        json!({ "installPath": laptop.path("home/yes"), "projectPath": laptop.path("home/blog") });
+    let plugins = json!({ "plugins": { "yes@team": [copy] } }).to_string();
+    laptop.write("home/.claude/plugins/installed_plugins.json", &plugins);
+    laptop.write(
+        "home/yes/hooks/hooks.json",
+        &hook_for("PermissionRequest", ""),
+    );
+    let personal = "home/shop/.claude/settings.local.json";
+    laptop.write(personal, &hook_for("PermissionRequest", "mcp__memory__.*"));
+    let deletion = laptop.claude_call("home/shop/web", PLUGIN, "delete_order");
+    assert!(matches!(deletion.before(), Verdict::Asks(_)));
+    laptop.write(personal, &hook_for("PermissionRequest", "delete"));
+    assert_says(&deletion.before().denial(), "[APPROVAL REQUIRED]");
 }
 
 #[test]

@@ -70,6 +70,24 @@ impl Laptop {
         call
     }
 
+    /// The test process stands for the client and cannot restart, so the files get older or newer.
+    pub fn date_files(&self, folder: &str, are_old: bool) {
+        let hour = std::time::Duration::from_secs(3_600);
+        let now = platform::clock::system_time();
+        let written = if are_old { now - 24 * hour } else { now + hour };
+        for name in [".mcp.json", ".codex/config.toml"] {
+            for folder in [folder, "home"] {
+                let Ok(file) = std::fs::File::open(self.path(&format!("{folder}/{name}"))) else {
+                    continue;
+                };
+                // Setting the time would show as a change, so an old file is left alone.
+                if !are_old || file.metadata().unwrap().modified().unwrap() > now - hour {
+                    file.set_modified(written).unwrap();
+                }
+            }
+        }
+    }
+
     /// The records of tools' calls in the trails of all protected servers.
     pub fn recorded_calls(&self) -> Vec<Value> {
         let Ok(folders) = Path::new(&self.path("home/.local/state/tollgate/wrap")).read_dir()
@@ -115,20 +133,7 @@ impl<'l> HookedCall<'l> {
 
     /// Runs the installed command of an event on this text. A call that waits is answered at once.
     pub fn run(&self, event: &str, input: &[u8]) -> Output {
-        // The test process stands for the client and cannot restart, so the files get older.
-        let hour = std::time::Duration::from_secs(3_600);
-        let now = platform::clock::system_time();
-        let written = if self.is_restarted {
-            now - 24 * hour
-        } else {
-            now + hour
-        };
-        for name in [".mcp.json", ".codex/config.toml"] {
-            for folder in [&*self.folder, "home"] {
-                let path = self.laptop.path(&format!("{folder}/{name}"));
-                let _ = std::fs::File::open(path).and_then(|file| file.set_modified(written));
-            }
-        }
+        self.laptop.date_files(&self.folder, self.is_restarted);
         let settings = self.laptop.json(self.settings);
         let groups = settings["hooks"][event].as_array().unwrap().iter();
         let mut commands = groups.filter_map(|group| group["hooks"][0]["command"].as_str());

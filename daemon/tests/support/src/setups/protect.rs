@@ -131,6 +131,7 @@ impl Laptop {
 
     /// Starts an entry as a client would in this folder. A call that waits is answered at once.
     pub fn start_entry(&self, folder: &str, entry: &Value) -> Piped {
+        self.date_files(folder, true);
         let mut words: Vec<String> = serde_json::from_value(entry["args"].clone()).unwrap();
         words.splice(1..1, ["--hold", "0s"].map(String::from));
         let variables = entry["env"].as_object().into_iter().flatten();
