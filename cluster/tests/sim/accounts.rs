@@ -190,6 +190,7 @@ impl QuotaAccounts {
         reply: &Reply,
         now_ms: u64,
         is_removed: impl Fn(NodeId) -> bool,
+        ledger: &Ledger,
     ) -> Result<(), Broken> {
         if let (Some(session), Some(Refusal::Quarantined)) =
             (session_of(command), refusal_of(reply))
@@ -290,7 +291,11 @@ impl QuotaAccounts {
             }
             (Command::Allow { session, windows }, Reply::Allowed(units)) => {
                 for (window, units) in windows.iter().zip(units) {
+                    let is_first = self.allowances.keys().all(|(of, _)| of != window);
                     self.allowed(*session, *window, *units, now_ms)?;
+                    if is_first && *units > 0 {
+                        self.allowed_to_fleet(*window, ledger, now_ms)?;
+                    }
                 }
             }
             (Command::Release { session, windows }, Reply::Done) => {

@@ -282,10 +282,13 @@ impl Check {
             if matches!(reply, Reply::Done) {
                 self.joined_or_left(command);
             }
-            if let Err(broken) = self
-                .accounts
-                .apply(command, reply, now_ms, |node| self.oracle.is_removed(node))
-            {
+            if let Err(broken) = self.accounts.apply(
+                command,
+                reply,
+                now_ms,
+                |node| self.oracle.is_removed(node),
+                self.oracle.ledger(),
+            ) {
                 self.broken.get_or_insert(broken);
             }
         }

@@ -179,7 +179,9 @@ fn few_calls_wait_in_a_fleet_of_any_size() {
         let (waits, commands) = plan.run();
         let row = format!("{waits:5.1} % wait, {commands:.2} commands for each call: {plan:?}");
         println!("{row}");
-        if waits > waits_max {
+        // Thirty units cannot lie ready on 24 nodes, so this shows that waits are counted.
+        assert!(nodes < 24 || has_affinity || waits > 0.0, "{row}");
+        if waits > waits_max || commands > 2.2 {
             missed.push(row);
         }
     }

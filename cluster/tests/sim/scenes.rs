@@ -167,7 +167,9 @@ impl Counts {
     /// Scenes that did not occur.
     pub fn missing(&self) -> Vec<&'static str> {
         let all = NAMES.iter().zip(self.0);
-        all.filter(|(_, count)| *count == 0)
+        // A paced call need not wait in a small cluster. The test of fleets sees that one does.
+        let optional = NAMES[Scene::PacedWaited as usize];
+        all.filter(|(name, count)| *count == 0 && **name != optional)
             .map(|(name, _)| *name)
             .collect()
     }

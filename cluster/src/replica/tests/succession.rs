@@ -103,7 +103,8 @@ fn no_handover_goes_to_a_voter_whose_clock_is_wrong() {
         let nodes = vec![NodeId(leader)];
         net.operate(Operate::Remove { nodes });
     };
-    let reasons: [&dyn Fn(&mut Net, u64); 3] = [&resign, &hang_disk, &remove];
+    type Reason<'r> = &'r dyn Fn(&mut Net, u64);
+    let reasons: [Reason<'_>; 3] = [&resign, &hang_disk, &remove];
     for (number, reason) in reasons.into_iter().enumerate() {
         for (wrong, right) in [(2, 3), (3, 2)] {
             for off_ms in [600_000, -900] {

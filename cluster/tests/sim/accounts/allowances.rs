@@ -5,8 +5,8 @@ use super::{Broken, QuotaAccounts, Scene};
 use proto::limit::{
     CounterKey,
     ledger::{
-        ALLOWANCE_RULES, Balance, LeaseBatch, LeaseBatchReply, LeaseReturn, LimitWindow,
-        NodeSession, ROLLING_RULES, SpentReport,
+        ALLOWANCE_RULES, Balance, FLEET_RULES, LeaseBatch, LeaseBatchReply, LeaseReturn, Ledger,
+        LimitWindow, NodeSession, ROLLING_RULES, SpentReport,
     },
 };
 use std::collections::BTreeMap;
@@ -87,6 +87,26 @@ impl QuotaAccounts {
             line.granted = units.into();
             line.is_confirmed = false;
             line.is_implied = true;
+        }
+        Ok(())
+    }
+
+    /// No reply names the allowances that a large fleet gets with the first one of a begun window.
+    pub(super) fn allowed_to_fleet(
+        &mut self,
+        window: LimitWindow,
+        ledger: &Ledger,
+        now_ms: u64,
+    ) -> Result<(), Broken> {
+        let has_begun = self.window_of(self.keys_of(window)[0], now_ms) == Some(window.window);
+        let nodes = self.defined.get(&window.identity).map_or(0, BTreeMap::len);
+        if self.rules < FLEET_RULES || !has_begun || nodes < 6 {
+            return Ok(());
+        }
+        for (session, units) in ledger.allowed(window) {
+            if self.live.contains(&session) && !self.allowances.contains_key(&(window, session)) {
+                self.allowed(session, window, units, now_ms)?;
+            }
         }
         Ok(())
     }

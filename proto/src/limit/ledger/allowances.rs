@@ -6,8 +6,8 @@
 //! allowance therefore takes one step, however many counters there are.
 
 use super::{
-    ALLOWANCE_LEAD_MS_MAX, ALLOWANCE_RULES, Ledger, LimitWindow, NodeSession, ROLLING_RULES,
-    Refusal,
+    ALLOWANCE_LEAD_MS_MAX, ALLOWANCE_RULES, FLEET_RULES, Ledger, LimitWindow, NodeSession,
+    ROLLING_RULES, Refusal,
     counter::HolderTotals,
     limits::LedgerLimit,
     nodes::{Node, SessionState},
@@ -24,6 +24,9 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
 };
+
+/// Fewer nodes than this all ask for a window that has begun before it has a counter.
+const LARGE_FLEET: u64 = 6;
 
 /// One node's allowance for one window of one limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -142,8 +145,42 @@ impl Ledger {
     ) -> Result<Vec<u64>, Refusal> {
         let id = self.nodes.check_session(session)?;
         let node = *self.nodes.node(id).ok_or(Refusal::UnknownSession)?;
-        let units = |window: &LimitWindow| self.allow_one(&node, *window).unwrap_or(0);
+        let units = |window: &LimitWindow| {
+            let others = self.fleet_of_begun_window(*window);
+            let units = self.allow_one(&node, *window).unwrap_or(0);
+            for other in others.iter().filter(|_| units > 0) {
+                self.allow_one(other, *window);
+            }
+            units
+        };
         Ok(windows.iter().map(units).collect())
+    }
+
+    /// The nodes that get an allowance together with the first that asks for a window that has begun.
+    /// In a large fleet, the first counter is made before all have had a call, and none is granted
+    /// after that. Each learns of its allowance when it asks, as after a lost response.
+    fn fleet_of_begun_window(&self, wanted: LimitWindow) -> Vec<Node> {
+        let is_first = |limit: &&LedgerLimit| {
+            let key = (limit.window.bounds_ms(wanted.window).1, wanted.identity);
+            self.rules >= FLEET_RULES
+                && limit.nodes() >= LARGE_FLEET
+                && limit.window.id(self.now_ms) == wanted.window
+                && self.allowances.of(key).is_empty()
+        };
+        let Some(limit) = self.limits.get(wanted.identity).filter(is_first) else {
+            return Vec::new();
+        };
+        let live = (self.nodes.iter()).filter(|node| node.state == SessionState::Live);
+        live.filter(|node| limit.has(node.slot)).copied().collect()
+    }
+
+    /// The units that each session was allowed in a window, for the simulator's accounts.
+    #[cfg(feature = "faults")]
+    pub fn allowed(&self, window: LimitWindow) -> Vec<(NodeSession, u64)> {
+        let limit = self.limits.get(window.identity);
+        let key = limit.map(|limit| (limit.window.bounds_ms(window.window).1, window.identity));
+        let all = key.into_iter().flat_map(|key| self.allowances.of(key));
+        all.map(|own| (own.session, own.units)).collect()
     }
 
     fn allow_one(&mut self, node: &Node, wanted: LimitWindow) -> Option<u64> {

@@ -496,9 +496,10 @@ fn records_shadow(
         return false;
     };
     // No call waits in shadow mode, so nothing tells whether `wait` would have saved this one.
-    recorder.shadow(&match refused.code {
-        Code::Rule => policy.keys_denial(limit),
-        _ => limit_denial(refused, limit, policy),
+    recorder.shadow(&if refused.code == Code::Rule {
+        policy.keys_denial(limit)
+    } else {
+        limit_denial(refused, limit, policy)
     });
     charges.remove(refused.index);
     if policy.is_shadow() {

@@ -725,3 +725,25 @@ fn after_a_recovery_a_rolling_limit_leases_nothing_in_the_next_window_either() {
     });
     assert_eq!(are_granted, [false, false, true]);
 }
+
+#[test]
+fn all_nodes_of_a_large_fleet_get_an_allowance_of_a_begun_window_although_a_counter_came_first() {
+    for (rules, expected) in [(ROLLING_RULES, 0), (FLEET_RULES, 1)] {
+        let mut ledger = Ledger::new(Bounds::default());
+        ledger.set_rules(rules);
+        ledger.advance(START_MS);
+        let sessions: Vec<_> = (1..=8)
+            .map(|id| ledger.open_session(NodeId(id), 1, 0, rules).unwrap())
+            .collect();
+        for session in &sessions {
+            define(&mut ledger, *session, 1, &[(0, 30)]);
+        }
+        let present = [LimitWindow {
+            identity: identity(0),
+            window: NOW,
+        }];
+        assert_eq!(ledger.allow(sessions[0], &present), Ok(vec![1]));
+        ledger.lease(sessions[0], &request(0, 2, 2)).unwrap();
+        assert_eq!(ledger.allow(sessions[7], &present), Ok(vec![expected]));
+    }
+}
