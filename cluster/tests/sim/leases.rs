@@ -266,6 +266,7 @@ impl World {
                     }
                     Effect::SendRefund(session, balance, charged_ns) => {
                         gateway.outbox.report(session, balance, Some(charged_ns));
+                        break;
                     }
                     Effect::Admit(call, ticket) => answer = Some((index, call, Ok(ticket))),
                     Effect::Deny(call, denial) => answer = Some((index, call, Err(denial))),

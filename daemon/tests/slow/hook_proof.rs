@@ -37,9 +37,9 @@ fn a_wrap_of_a_later_session_does_not_count_after_a_checkout_has_deleted_a_file(
     laptop.protect("--yes").unwrap();
     laptop.write("home/shop/.codex/config.toml", entry);
     laptop.date_files("home/shop", true);
-    let earlier = platform::clock::system_time();
-    let_start_pass();
+    let earlier = platform::clock::system_time() - Duration::from_millis(100);
     fs::remove_dir_all(laptop.path("home/shop/.codex")).unwrap();
+    let_start_pass();
     let later = platform::clock::system_time();
     let file: Value = toml_edit::de::from_str(&laptop.read(config)).unwrap();
     let _wrap = listed(laptop.start_entry("home/shop", &file["mcp_servers"]["crm"]));

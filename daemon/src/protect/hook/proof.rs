@@ -106,10 +106,12 @@ fn may_be_of_session(
 
 /// Whether the session's server may come from other files than those that started this wrap.
 fn may_have_read_other_files(report: &Report<'_>, opened: SystemTime, started: SystemTime) -> bool {
-    let is_changed = |path: &Path, since: SystemTime| last_change(path) > Some(since + START_TIME);
+    let is_changed = |path: &Path, since: SystemTime| last_change(path) > Some(since);
     let project_files = report.project_files();
     if started <= opened + START_TIME {
-        return project_files.iter().any(|file| is_changed(file, started));
+        return project_files
+            .iter()
+            .any(|file| is_changed(file, started + START_TIME));
     }
     // A later wrap may be another session's. Only its folder shows that a file was deleted.
     let home = std::env::home_dir().unwrap_or_default();
@@ -126,8 +128,9 @@ fn last_change(path: &Path) -> Option<SystemTime> {
     let metadata = path.metadata().ok()?;
     #[cfg(unix)]
     {
-        let seconds = std::os::unix::fs::MetadataExt::ctime(&metadata);
-        Some(UNIX_EPOCH + Duration::from_secs(seconds.try_into().ok()?))
+        use std::os::unix::fs::MetadataExt as _;
+        let seconds = metadata.ctime().try_into().ok()?;
+        Some(UNIX_EPOCH + Duration::new(seconds, metadata.ctime_nsec().try_into().ok()?))
     }
     #[cfg(not(unix))]
     metadata.modified().ok()

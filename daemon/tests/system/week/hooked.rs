@@ -210,6 +210,7 @@ impl Week {
 
     /// A project's entry takes the place of the user's of that name.
     fn open_window(&mut self) {
+        self.machine.date_files(&self.folder, true);
         let session = codex_session(platform::clock::system_time());
         let mut servers = Vec::<Started>::new();
         for (source, name, entry) in self.entries() {

@@ -69,7 +69,7 @@ impl LimiterState {
             return Err(Shortage::Refused(ChargeError::limit(remaining, None)));
         }
         let counter = match self.counter(charge, now) {
-            Err(_) if limit.counts_only => return Ok(None),
+            Err(short) if limit.counts_only && short.code != Code::Rule => return Ok(None),
             found => found.map_err(Shortage::Refused)?,
         };
         match (&counter.state, limit.kind) {

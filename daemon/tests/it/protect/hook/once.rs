@@ -98,6 +98,7 @@ fn a_wrap_of_codex_counts_only_for_a_session_that_can_have_started_it() {
     let minute = Duration::from_secs(60);
     let before_rewrite = platform::clock::system_time() - minute;
     laptop.protect("--yes").unwrap();
+    laptop.date_files("home/shop", true);
     let own = platform::clock::system_time();
     let file: Value = toml_edit::de::from_str(&laptop.read(config)).unwrap();
     let _wrap = listed(laptop.start_entry("home/shop", &file["mcp_servers"]["crm"]));
