@@ -117,7 +117,9 @@ class Fleet:
     def pace(self, nodes: list[Target], seconds: float, has_affinity: bool = False) -> Outcome:
         """Sends the paced load. In a window of a minute, its pauses last 2 to 6 seconds."""
         shortest = self.window / WINDOW_CALLS
+        # Each node may get this many connections, and an agent has one call in flight.
+        connections = min(CONNECTIONS_MAX, self.agents)
         options = ["--pause", f"{shortest:.3f}s..{3 * shortest:.3f}s",
-                   "--duration", f"{seconds:.3f}s", "--connections", str(CONNECTIONS_MAX),
+                   "--duration", f"{seconds:.3f}s", "--connections", str(connections),
                    "--balance", "sticky" if has_affinity else "round-robin"]
         return self.load(nodes, [calls.TOOL], options, seconds)

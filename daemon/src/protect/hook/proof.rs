@@ -16,6 +16,7 @@ use crate::{
         running::{self, Processes, RunningWrap},
         wraps::block_on,
     },
+    sys::last_change,
 };
 use proto::scan::Object;
 use std::{
@@ -121,19 +122,6 @@ fn may_have_read_other_files(report: &Report<'_>, opened: SystemTime, started: S
     let user_files = origin::user_files(report.client.app());
     let mut paths = nearest.chain(user_files.iter().map(|own| &**own));
     paths.any(|path| is_changed(path, opened))
-}
-
-/// Unlike the time of modification, this also shows that a file was moved or copied back.
-fn last_change(path: &Path) -> Option<SystemTime> {
-    let metadata = path.metadata().ok()?;
-    #[cfg(unix)]
-    {
-        use std::os::unix::fs::MetadataExt as _;
-        let seconds = metadata.ctime().try_into().ok()?;
-        Some(UNIX_EPOCH + Duration::new(seconds, metadata.ctime_nsec().try_into().ok()?))
-    }
-    #[cfg(not(unix))]
-    metadata.modified().ok()
 }
 
 fn lists(wrap: &RunningWrap, client: HookClient, tool: &str) -> bool {
