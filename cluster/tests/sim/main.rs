@@ -3,8 +3,9 @@
 //! (`check.rs`, `accounts.rs` for quota, `tables.rs` for approvals and credentials, `marks.rs`). At the end all disturbances stop and the cluster must work again
 //! (`workload.rs`). Every tenth seed has no failures, and judges each denial instead (`calm.rs`), and
 //! as many have paced callers and one incident (`paced.rs`). In others no
-//! call arrives for a while (`idle.rs`), or disks are very slow or hang (`failing.rs`), or each denial
-//! of a rolling limit is judged (`fitting.rs`). `fleet.rs` counts the calls that wait on up to 24 nodes.
+//! call arrives for a while (`idle.rs`), or disks are very slow or hang (`failing.rs`), or each
+//! denial of a rolling limit is judged (`fitting.rs`). `fleet.rs` counts the calls that wait on up
+//! to 24 nodes.
 //!
 //! ```text
 //! cargo test -p tollgate-cluster --profile sim --features faults --test sim   5,000 seeds, and every planted fault

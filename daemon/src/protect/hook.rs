@@ -2,8 +2,9 @@
 //! (docs/src/hook.md).
 //!
 //! `report` reads what the client says, and `names` undoes its spelling. `proof` finds out whether a
-//! `wrap` will judge the call. Otherwise `server` finds the rules, `listed` the definitions, the gateway
-//! of `wrap` decides by them, and `answer` tells the client. `observed` keeps what `status` reports.
+//! `wrap` will judge the call. Otherwise `server` finds the rules, `listed` the definitions, the
+//! gateway of `wrap` decides by them, and `answer` tells the client. `observed` keeps what `status`
+//! reports.
 
 mod answer;
 mod listed;
@@ -236,7 +237,8 @@ fn compile(rules: &mut Applicable) -> anyhow::Result<CompiledRules> {
     compiled
 }
 
-/// All that is known of a tool that is not listed: its name, and the names and types of this call's arguments.
+/// All that is known of a tool that is not listed: its name, and the names and types of this call's
+/// arguments.
 fn definition(tool: &str, arguments: &str) -> Value {
     let arguments = proto::scan::Object::read(arguments.as_bytes()).unwrap_or_default();
     let mut properties = Map::new();

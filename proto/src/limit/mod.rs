@@ -127,7 +127,8 @@ pub struct Limit {
     /// The count decides more than whether this limit denies: a condition reads it, or shadow mode
     /// does. Nodes then keep little of it, because others take what they hold for spent.
     pub is_read: bool,
-    /// How long a call may wait for room, milliseconds; 0: it is denied at once. In shadow mode no call waits.
+    /// How long a call may wait for room, milliseconds; 0: it is denied at once. In shadow mode no
+    /// call waits.
     pub wait_ms: u64,
 }
 

@@ -1,7 +1,8 @@
 //! The holder: what calls, responses of the ledger and time do to the lease of one counter.
 //!
 //! This file has the state and the calls. `requests` decides when to ask for quota, `balances` what
-//! to give back and to report, `renewal` what happens when a window ends, and `responses` takes in what the ledger says.
+//! to give back and to report, `renewal` what happens when a window ends, and `responses` takes in
+//! what the ledger says.
 
 mod balances;
 mod renewal;
@@ -329,8 +330,8 @@ impl Holder {
         settled
     }
 
-    /// Refunds a call that was never sent, while its units count. No peer can provoke this to get more calls, so it does
-    /// not count towards `refund_max`.
+    /// Refunds a call that was never sent, while its units count. No peer can provoke this to get
+    /// more calls, so it does not count towards `refund_max`.
     pub fn refund_unsent(&mut self, bucket: &Bucket, ticket: Ticket, now: Now) -> Settled {
         if self.can_refund(bucket, &ticket, now) && self.roll_back(bucket, ticket, now) {
             Settled::Refunded
@@ -346,8 +347,8 @@ impl Holder {
         live || is_carried || planted!(self, RefundAcrossWindows)
     }
 
-    /// Gives back the units of a call that was not admitted, and returns whether they still counted.
-    /// This does not count as a refund.
+    /// Gives back the units of a call that was not admitted, and returns whether they still
+    /// counted. This does not count as a refund.
     pub fn roll_back(&mut self, bucket: &Bucket, ticket: Ticket, now: Now) -> bool {
         if planted!(self, RefundAcrossWindows) {
             bucket.top_up(ticket.amount());

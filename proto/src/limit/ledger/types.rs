@@ -102,7 +102,8 @@ pub const ALLOWANCE_RULES: u32 = 7;
 /// The version of the rules since which there are rolling limits, allowances for a window that has
 /// begun, and returns that correct what was reported as spent.
 pub const ROLLING_RULES: u32 = 8;
-/// The version of the rules since which leases follow a node's use of a counter, and there is [`Refund`].
+/// The version of the rules since which leases follow a node's use of a counter, and there is
+/// [`Refund`].
 pub const FLEET_RULES: u32 = 9;
 /// An allowance is granted at most this long before its window begins, milliseconds.
 pub const ALLOWANCE_LEAD_MS_MAX: u64 = 10_000;
@@ -133,8 +134,9 @@ pub struct Balance {
     pub spent_total: u64,
 }
 
-/// A balance that returns refunded units of a rolling limit. It is applied before the [`LeaseBatch`]
-/// that has the same balance, which alone would make the ledger remove the oldest dates.
+/// A balance that returns refunded units of a rolling limit. It is applied before the
+/// [`LeaseBatch`] that has the same balance, which alone would make the ledger remove the oldest
+/// dates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Refund {
     pub balance: Balance,
