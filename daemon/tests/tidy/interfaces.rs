@@ -78,7 +78,7 @@ is none. `in_force` is the same as `active`, and `granted` less `returned` is `l
 "#;
 
 fn assert_current(page: &str, rendered: &str) {
-    if std::env::var_os("UPDATE").is_some() {
+    if std::env::var_os("UPDATE").is_some() && read(page) != rendered {
         std::fs::write(root().join(page), rendered).unwrap();
     }
     assert!(

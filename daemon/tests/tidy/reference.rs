@@ -179,7 +179,7 @@ fn rendered(opening: &str, schema: &Value) -> String {
 }
 
 fn assert_current(page: &str, rendered: &str) {
-    if std::env::var_os("UPDATE").is_some() {
+    if std::env::var_os("UPDATE").is_some() && read(page) != rendered {
         std::fs::write(root().join(page), rendered).unwrap();
     }
     assert!(
