@@ -1,7 +1,7 @@
 //! What the lists of the servers show to be wrong in a view.
 
 use crate::view::View;
-use proto::id::ServerName;
+use proto::{id::ServerName, policy::Glob};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Most warnings about names.
@@ -12,7 +12,8 @@ const TOOLS_MANY: usize = 100;
 /// The names of the tools of each server whose whole list is known.
 pub type ToolNames = BTreeMap<ServerName, BTreeSet<String>>;
 
-/// The view's own warnings, names in policies that match no tool, and endpoints with too many tools.
+/// The view's own warnings, names in policies and prices that match no tool, and endpoints with
+/// too many tools.
 pub fn warnings(view: &View, tools: &ToolNames) -> Vec<String> {
     let used: Vec<_> = view.policies.iter().collect();
     let unmatched = used.chunk_by(|a, b| a.0.0 == b.0.0).filter_map(|uses| {
@@ -35,10 +36,31 @@ pub fn warnings(view: &View, tools: &ToolNames) -> Vec<String> {
         .iter()
         .filter_map(|access| access.warning()))
     .chain(view.warnings.iter().cloned())
+    .chain(idle_prices(view, tools))
     .chain(unmatched.flatten())
     .take(WARNINGS_MAX)
     .chain(crowded_endpoints(view, tools))
     .collect()
+}
+
+/// Sentences about prices whose name or pattern matches no tool of their server.
+pub fn idle_prices(view: &View, tools: &ToolNames) -> Vec<String> {
+    let mut sentences = Vec::new();
+    for (server, listed) in tools {
+        let known = view.servers.get(server);
+        let Some(prices) = known.and_then(|own| own.rules.prices.as_ref()) else {
+            continue;
+        };
+        for (name, _) in &prices.written {
+            let glob = Glob::new(name);
+            if !listed.iter().any(|tool| glob.matches(tool)) {
+                sentences.push(format!(
+                    "server {server} has no tool `{name}`, so its price counts nothing"
+                ));
+            }
+        }
+    }
+    sentences
 }
 
 pub fn crowded_endpoints(view: &View, tools: &ToolNames) -> Vec<String> {

@@ -1,7 +1,7 @@
 //! Why a request was denied, as a sentence made from its code and the JSON Pointer of its rule.
 
 use super::ui::words::capital;
-use proto::policy::{BASELINE_RULE, POSTURE_RULE};
+use proto::policy::{BASELINE_RULE, BUDGET_RULE, POSTURE_RULE};
 
 /// The list that a rule is in.
 fn list_of(rule: &str) -> Option<&str> {
@@ -19,6 +19,7 @@ pub(super) fn sentence(code: &str, rule: &str) -> String {
         ("rule", _) if [BASELINE_RULE, POSTURE_RULE].contains(&rule) => {
             "It does not count as reading."
         }
+        ("rule", _) if rule == BUDGET_RULE => "Its cost is not known, so no budget can count it.",
         ("rule", Some("require")) => "The arguments are not as the policy requires.",
         ("rule", _) => "A rule denies this call.",
         ("hidden", _) if rule == "(renamed)" => "The tool has another name here.",

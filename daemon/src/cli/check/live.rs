@@ -2,7 +2,7 @@
 
 use super::{dispatchers::bypassed_rules, findings::Findings};
 use crate::{
-    admin::{ClientError, crowded_endpoints},
+    admin::{ClientError, crowded_endpoints, idle_prices},
     catalog::{Lister, shown_name},
     cli::{
         status::Gateway,
@@ -14,11 +14,11 @@ use crate::{
 };
 use anyhow::bail;
 use proto::{
-    admin::{GetView, View, sentences},
+    admin::{GetView, View, sentences, servers::GetTools},
     doc::{Problem, Severity},
     id::ServerName,
     policy::{
-        Glob, Prices, TargetKind,
+        Glob, TargetKind,
         report::{self, Declared},
     },
     schema::Schema,
@@ -49,30 +49,26 @@ fn cannot_be_checked(error: &anyhow::Error) -> bool {
     }
 }
 
-/// Names the tools without a price, and the prices without a tool.
-fn remark_on_prices(out: &mut Findings, server: &str, prices: &Prices, listed: &BTreeSet<String>) {
-    let free = listed.iter().filter(|tool| prices.of(tool).is_none());
-    let free: Vec<_> = free.map(String::as_str).collect();
-    if !free.is_empty() {
-        out.remark(
-            "note",
-            format!(
-                "note: server {server}: these tools have no price, so no budget counts them: {}",
-                free.join(", ")
-            ),
-        );
+/// The listed tools that have no price. It is empty if the server has no `prices` at all.
+fn free_tools(
+    name: &ServerName,
+    listed: &BTreeSet<String>,
+    of_files: Option<&Arc<Server>>,
+    gateway: Option<&Gateway>,
+) -> anyhow::Result<Vec<String>> {
+    let mut free: Vec<String> = listed.iter().cloned().collect();
+    if let Some(server) = of_files {
+        let prices = server.rules.prices.as_ref();
+        free.retain(|tool| prices.is_some_and(|own| own.of(tool).is_none()));
+    } else if let Some(gateway) = gateway {
+        let request = GetTools {
+            server: name.to_string(),
+            ..GetTools::default()
+        };
+        let prices = gateway.call(&request)?.prices;
+        free.retain(|tool| prices.as_ref().is_some_and(|own| !own.contains_key(tool)));
     }
-    for (name, _) in &prices.written {
-        let glob = Glob::new(name);
-        if !listed.iter().any(|tool| glob.matches(tool)) {
-            out.remark(
-                "warning",
-                format!(
-                    "warning: server {server} has no tool `{name}`, so its price counts nothing"
-                ),
-            );
-        }
-    }
+    Ok(free)
 }
 
 /// Prints the tools of each server. Returns warnings about names that no server of their policy has; `Err`: a server could
@@ -167,10 +163,16 @@ pub(super) fn check(
             );
         }
     }
-    for (name, server) in &view.servers {
-        if let Some((prices, listed)) = server.rules.prices.as_ref().zip(tools.get(name)) {
-            remark_on_prices(out, name, prices, listed);
+    for (name, listed) in &tools {
+        let gateway = running.as_ref().map(|(gateway, _)| gateway);
+        let free = free_tools(name, listed, view.servers.get(name), gateway)?.join(", ");
+        if !free.is_empty() {
+            let note = "these tools have no price, so no budget counts them";
+            out.remark("note", format!("note: server {name}: {note}: {free}"));
         }
+    }
+    for warning in idle_prices(view, &tools) {
+        out.remark("warning", format!("warning: {warning}"));
     }
     for own in &view.baseline.except {
         let glob = Glob::new(&own.tool);

@@ -317,7 +317,7 @@ fn tool_row(visit: &Visit, server: &str, tool: &Tool, found: &Tools) -> Markup {
             td { div.row.unbroken { (ui::badge(tone, tool.risk.as_str())) (settle_button(visit, server, tool)) } }
             td.wider.muted.small { (ui::message(&tool.reason)) }
             @if let Some(prices) = &found.prices {
-                td { @match prices.get(&tool.name) { Some(price) => (ui::text(price)), None => span.muted { "no price" } } }
+                td.key { @match prices.get(&tool.name) { Some(price) => (ui::text(price)), None => span.muted { "no price" } } }
             }
         }
     }

@@ -59,6 +59,24 @@ fn check_names_a_budget_that_no_price_reaches_and_the_tools_without_a_price() {
 }
 
 #[test]
+fn a_misspelled_price_of_a_stored_server_is_reported() {
+    let server = upstream();
+    let gate = Gate::start("policies: { p: { inline: { version: '1', default: allow } } }\n");
+    let operator = operator(&gate);
+    operator.done(&format!(
+        "server put s --url {} --price Echo=1",
+        server.url()
+    ));
+    let socket = gate.path("admin/admin.sock");
+    let (said, _) = check("{}", &["--live", "--cluster-of", socket.to_str().unwrap()]);
+    assert_has(said, &["server s: these tools have no price", "echo"]);
+    let token = operator.token("grant create --id g --server s=p");
+    gate.client("s", &token).modern("tools/list", json!({}));
+    let (_, out, errors) = operator.run("status");
+    assert_has(out + &errors, &["server s has no tool `Echo`"]);
+}
+
+#[test]
 fn the_comparison_tells_a_higher_budget_and_a_lower_price_from_their_opposites() {
     let (server, token) = (upstream(), new_token());
     let text = |budget: Value| config(&server, &token, &json!({}), &budget);
