@@ -63,6 +63,8 @@ struct BoundGrant {
     epoch: u64,
     tokens: Vec<(TokenHash, Arc<Grant>)>,
     why: Vec<String>,
+    /// The patterns of a restriction that match no server.
+    unmatched: Vec<String>,
 }
 
 /// Resources of the cluster that cannot be activated on this node.
@@ -176,6 +178,11 @@ impl ViewBuilder {
     /// The rank of a stored grant as it was last read.
     pub(super) fn rank(&self, id: &str) -> Option<u32> {
         self.grants.get(id)?.value.as_ref()?.rank
+    }
+
+    /// The patterns of a stored restriction that matched no server when it was last bound.
+    pub(super) fn unmatched(&self, id: &str) -> &[String] {
+        self.bound.get(id).map_or(&[], |bound| &bound.unmatched)
     }
 
     /// Files that servers of the cluster refer to.
@@ -456,6 +463,9 @@ impl ViewBuilder {
         let bound = match former {
             Some(bound) if bound.epoch == self.epoch => bound,
             former => {
+                let patterns = grant.patterns.iter().filter(|_| grant.terms.restricts);
+                let unmatched = patterns.flat_map(|own| own.unmatched(resources));
+                let unmatched = unmatched.map(|pattern| pattern.value.clone()).collect();
                 let grant = &resources.with_sets(grant);
                 // Its people must not pass on to a later grant because one of its access sets is missing.
                 let barred = barred || grant.who.is_some() && !grant.access.is_empty();
@@ -473,6 +483,7 @@ impl ViewBuilder {
                 BoundGrant {
                     version: resource.version,
                     epoch: self.epoch,
+                    unmatched,
                     tokens: match same {
                         Some(bound) => bound.tokens,
                         None => grant.by_token(DefinedIn::Cluster, barred, servers),

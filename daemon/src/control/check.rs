@@ -146,10 +146,13 @@ pub(super) fn check_changes(
         .access
         .iter()
         .filter(|set| changed.contains(&(Kind::Access, &set.name)));
-    let unmatched = sets.flat_map(|set| {
-        let place = resource::place(Kind::Access, &set.name);
+    let sets = sets.map(|set| (Kind::Access, &set.name, &set.unmatched[..]));
+    let grants = changes.iter().filter(|change| change.kind == Kind::Grant);
+    let grants = grants.map(|own| (Kind::Grant, &own.name, builder.unmatched(&own.name)));
+    let unmatched = sets.chain(grants).flat_map(|(kind, name, patterns)| {
+        let place = resource::place(kind, name);
         let warning = move |pattern| format!("{place}: warning: `{pattern}` matches no server");
-        set.unmatched.iter().map(warning)
+        patterns.iter().map(warning)
     });
     let mut approvers =
         &after.unknown_approvers() - &active.map(View::unknown_approvers).unwrap_or_default();
@@ -178,17 +181,13 @@ pub(super) fn check_changes(
     let has_sets = changes.iter().any(|change| change.kind == Kind::Access);
     let is_changed = |grant: &Grant| has_sets || changed.contains(&(Kind::Grant, &*grant.id));
     let hidden = hidden_grants::notes(&after, is_changed, |id| builder.rank(id));
-    let notes = hidden.into_iter().map(|(id, note)| Remark {
+    // Temporary access relies on such an end, so it is a note, which `check --strict` accepts.
+    let ends = hidden_grants::widening_ends(&after, is_changed);
+    let notes = ends.chain(hidden).map(|(id, note)| Remark {
         severity: Severity::Note,
         line: format!("{}: note: {note}", resource::place(Kind::Grant, id)),
     });
-    let ends = hidden_grants::widening_ends(&after, is_changed).map(|(id, why)| {
-        Remark::warning(format!(
-            "{}: warning: {why}",
-            resource::place(Kind::Grant, id)
-        ))
-    });
-    Ok(remarks.chain(warnings).chain(ends).chain(notes).collect())
+    Ok(remarks.chain(warnings).chain(notes).collect())
 }
 
 /// Why a revocation or a restriction would match nobody. A stored grant may go on naming an issuer that has been removed.

@@ -113,6 +113,22 @@ fn it_holds_beside_a_policy_in_shadow_mode() {
 }
 
 #[test]
+fn storing_a_restriction_warns_of_a_pattern_that_matches_no_server() {
+    let issuer = Issuer::start();
+    let gate = start(&config(
+        &upstream(),
+        &issuer.auth(),
+        &json!([staff("open")]),
+    ));
+    let (_, out, errors) = operator(&gate).run(
+        "grant add --id r --who groups=contractors --restricts --server S*=quiet --server s*=quiet",
+    );
+    let said = out + &errors;
+    assert_has(said.clone(), &["warning: `S*` matches no server"]);
+    assert!(!said.contains("`s*`"), "{said}");
+}
+
+#[test]
 fn a_stored_restriction_acts_on_an_open_session_and_covers_a_later_server() {
     let server = upstream();
     let issuer = Issuer::start();
@@ -222,4 +238,37 @@ fn a_date_after_which_another_grant_may_allow_more_is_warned_of() {
     let (code, out, why) = operator.run("grant set guests --expires 30d");
     assert_eq!(code, 0, "{why}");
     assert_has(out + &why, &["may allow more", "`restricts`"]);
+}
+
+#[test]
+fn a_folder_with_temporary_access_passes_a_strict_check() {
+    let issuer = Issuer::start();
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("tollgate.yaml");
+    let folder = dir.path().join("stored");
+    std::fs::write(&file, format!("auth: {}", issuer.auth())).unwrap();
+    for (path, text) in [
+        ("servers/s.yaml", "url: http://127.0.0.1:1/mcp"),
+        ("policies/all.yaml", "{ version: '1', default: allow }"),
+        (
+            "policies/few.yaml",
+            "{ version: '1', default: deny, tools: { echo: {} } }",
+        ),
+        (
+            "grants/staff.yaml",
+            "{ who: { groups: staff }, servers: { s: few } }",
+        ),
+        (
+            "grants/oncall.yaml",
+            "{ who: { groups: oncall }, servers: { s: all }, expires: '2099-01-01T00:00:00Z' }",
+        ),
+    ] {
+        let path = folder.join(path);
+        std::fs::create_dir_all(path.parent().unwrap()).unwrap();
+        std::fs::write(path, text).unwrap();
+    }
+    let [file, folder] = [&file, &folder].map(|path| path.to_str().unwrap());
+    let checked = tollgate(&["check", folder, "--strict", "--config", file]);
+    assert_has(told(&checked), &["may allow more"]);
+    assert!(checked.status.success(), "{}", told(&checked));
 }
