@@ -40,7 +40,8 @@ fn wait_until_ready(node: &Node) {
 
 #[test]
 fn a_repeated_call_is_denied_at_the_sixth_on_any_node_and_two_thousand_distinct_ones_are_not() {
-    let (server, token) = (upstream(), new_token());
+    let server = upstream();
+    let token = new_token();
     let limits =
         json!({ "limits": [{ "counter": "repeats", "key": "args", "window": "day", "max": 5 }] });
     let nodes = four_patient(&files(&server, &token, 0.0, 1, &limits));
@@ -66,7 +67,8 @@ fn a_repeated_call_is_denied_at_the_sixth_on_any_node_and_two_thousand_distinct_
 
 #[test]
 fn a_webhook_gets_each_warning_once_also_across_a_change_of_leader() {
-    let (server, token) = (upstream(), new_token());
+    let server = upstream();
+    let token = new_token();
     let receiver = Receiver::start(&["200 OK"]);
     let dir = tempfile::tempdir().unwrap();
     let key = dir.path().join("key");
@@ -124,7 +126,8 @@ fn a_webhook_gets_each_warning_once_also_across_a_change_of_leader() {
 
 #[test]
 fn totals_outlast_a_voters_disk_and_a_lease_client_that_has_stopped_for_good() {
-    let (server, token) = (upstream(), new_token());
+    let server = upstream();
+    let token = new_token();
     let mut nodes = four_patient(&files(&server, &token, 0.25, 100, &json!({})));
     for node in &nodes {
         assert_eq!(node.call("s", &token).denial(), None);
@@ -153,7 +156,8 @@ fn each_day_of_a_month_has_what_the_server_counted_or_is_marked_and_only_a_kill_
     const DAYS: u64 = 30;
     let mut rng =
         Rng::new(std::env::var("TOLLGATE_USAGE_SEED").map_or(1, |seed| seed.parse().unwrap()));
-    let (server, token) = (upstream(), new_token());
+    let server = upstream();
+    let token = new_token();
     let port = free_port();
     let mut nodes = vec![Node::new("a", "voter", Some(port), &[], "")];
     nodes.extend(["b", "c"].map(|name| Node::new(name, "client", None, &[port], "")));

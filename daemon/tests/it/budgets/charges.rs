@@ -21,7 +21,8 @@ fn costs(gate: &Gate, count: usize) -> Vec<Value> {
 #[test]
 fn tools_with_different_prices_at_two_servers_share_one_budget_also_in_shadow_mode() {
     for policy in [json!({}), json!({ "mode": "shadow", "default": "deny" })] {
-        let (server, token) = (upstream(), new_token());
+        let server = upstream();
+        let token = new_token();
         let gate = Gate::start(&config(&server, &token, &policy, &json!({ "max": 1 })));
         let [s, t] = ["s", "t"].map(|name| gate.client(name, &token));
         assert_eq!(draw(&s, json!(20)).denial(), None);
@@ -45,7 +46,8 @@ fn tools_with_different_prices_at_two_servers_share_one_budget_also_in_shadow_mo
 #[test]
 fn a_count_that_cannot_be_read_is_denied_only_under_a_budget() {
     for (budget, denial) in [(json!({ "max": 100 }), Some("rule")), (Value::Null, None)] {
-        let (server, token) = (upstream(), new_token());
+        let server = upstream();
+        let token = new_token();
         let gate = Gate::start(&config(&server, &token, &json!({}), &budget));
         let client = gate.client("s", &token);
         for count in [json!("9"), json!(1.5), json!(-1)] {
@@ -58,7 +60,8 @@ fn a_count_that_cannot_be_read_is_denied_only_under_a_budget() {
 
 #[test]
 fn a_refunded_call_costs_nothing_and_a_change_of_prices_or_max_keeps_the_count() {
-    let (server, token) = (upstream(), new_token());
+    let server = upstream();
+    let token = new_token();
     let gate = Gate::start(&config(&server, &token, &json!({}), &json!({ "max": 1 })));
     let client = gate.client("s", &token);
     client.call("http_status", json!({ "status": 429 }));
@@ -83,7 +86,8 @@ fn a_refunded_call_costs_nothing_and_a_change_of_prices_or_max_keeps_the_count()
 #[test]
 fn a_call_whose_server_asks_a_question_is_charged_once_with_or_without_a_budget() {
     for budget in [json!({ "max": 1 }), Value::Null] {
-        let (server, token) = (upstream(), new_token());
+        let server = upstream();
+        let token = new_token();
         let gate = Gate::start(&config(&server, &token, &json!({}), &budget));
         let client = gate.client("s", &token);
         let question = client.modern("tools/call", paying(1, None)).message();
@@ -95,7 +99,8 @@ fn a_call_whose_server_asks_a_question_is_charged_once_with_or_without_a_budget(
 
 #[test]
 fn an_approved_call_is_charged_once_and_nobody_is_asked_about_one_that_cannot_be_paid() {
-    let (server, token) = (upstream(), new_token());
+    let server = upstream();
+    let token = new_token();
     let policy = json!({ "tools": { "img2img": { "approve": [{}] } } });
     let text = config(&server, &token, &policy, &json!({ "max": 0.1 }));
     let gate = Gate::start(&format!("{text}approvals: {{ hold: 0s }}\n"));
@@ -125,7 +130,8 @@ fn a_tool_that_calls_a_priced_one_by_name_pays_its_price_or_is_denied() {
         _ => json!({ "content": [] }),
     });
     servers["s"]["prices"] = json!({ "run_remote_tool": 0, "upscale": 0.5, "draw": { "price": 0.1, "times": "args.n" } });
-    let (token, other) = (new_token(), new_token());
+    let token = new_token();
+    let other = new_token();
     let grant = json!({ "id": "g", "token_sha256": token.sha256, "servers": { "s": "p" }, "budget": { "max": 1 } });
     let free = json!({ "id": "free", "token_sha256": other.sha256, "servers": { "s": "p" } });
     let policy = "{ p: { inline: { version: '1', default: allow } } }";
@@ -166,7 +172,8 @@ fn a_tool_that_calls_a_priced_one_by_name_pays_its_price_or_is_denied() {
 
 #[test]
 fn each_person_has_their_part_and_a_call_is_charged_to_the_grant_that_serves_it() {
-    let (server, issuer) = (upstream(), Issuer::start());
+    let server = upstream();
+    let issuer = Issuer::start();
     let priced = json!({ "url": server.url(), "prices": { "echo": 1 } });
     let grants = json!([
         { "id": "design", "who": "everyone", "servers": { "s": "p" }, "budget": { "max": 5, "per_person": 3 } },

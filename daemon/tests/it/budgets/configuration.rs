@@ -78,7 +78,8 @@ fn a_misspelled_price_of_a_stored_server_is_reported() {
 
 #[test]
 fn the_comparison_tells_a_higher_budget_and_a_lower_price_from_their_opposites() {
-    let (server, token) = (upstream(), new_token());
+    let server = upstream();
+    let token = new_token();
     let text = |budget: Value| config(&server, &token, &json!({}), &budget);
     let present = text(json!({ "max": 5 }));
     let dir = tempfile::tempdir().unwrap();

@@ -11,7 +11,8 @@ fn limited(limit: Value) -> Value {
 
 #[test]
 fn equal_calls_are_counted_however_they_are_spelled_and_only_their_hash_is_shown() {
-    let (server, token) = (upstream(), new_token());
+    let server = upstream();
+    let token = new_token();
     let policy = limited(json!({ "counter": "repeats", "key": "args", "window": "day", "max": 2 }));
     let gate = Gate::start(&config(&server, &token, &policy, &Value::Null));
     let client = gate.client("s", &token);
@@ -50,7 +51,8 @@ fn equal_calls_are_counted_however_they_are_spelled_and_only_their_hash_is_shown
 
 #[test]
 fn a_list_of_paths_includes_the_tool_and_takes_a_missing_path_for_a_value() {
-    let (server, token) = (upstream(), new_token());
+    let server = upstream();
+    let token = new_token();
     let policy = limited(
         json!({ "counter": "once", "key": ["args.to", "args.body"], "window": "day", "max": 1 }),
     );
@@ -72,7 +74,8 @@ fn a_list_of_paths_includes_the_tool_and_takes_a_missing_path_for_a_value() {
 
 #[test]
 fn tool_errors_are_counted_apart_and_the_overview_names_a_caller_who_keeps_failing() {
-    let (server, token) = (upstream(), new_token());
+    let server = upstream();
+    let token = new_token();
     let gate = Gate::start(&config(&server, &token, &json!({}), &Value::Null));
     let client = gate.client("s", &token);
     for _ in 0..12 {
@@ -99,7 +102,8 @@ fn tool_errors_are_counted_apart_and_the_overview_names_a_caller_who_keeps_faili
 #[test]
 fn a_call_that_waits_for_a_limit_is_shown_as_waiting_and_then_with_its_delay() {
     let _simulation = Simulation::beside_processes();
-    let (server, token) = (upstream(), new_token());
+    let server = upstream();
+    let token = new_token();
     let policy = limited(
         json!({ "counter": "c", "window": "45s", "rolling": true, "max": 1, "wait": "50s" }),
     );
@@ -146,7 +150,8 @@ fn a_tool_that_generates_an_image_is_no_read() {
 
 #[test]
 fn the_counters_of_equal_calls_do_not_push_a_budget_off_its_page() {
-    let (server, issuer) = (upstream(), issuer::Issuer::start());
+    let server = upstream();
+    let issuer = issuer::Issuer::start();
     let limits = json!([{ "counter": "repeats", "key": "args", "window": "day", "max": 5 }]);
     let policy = json!({ "version": "1", "default": "allow", "all_tools": { "limits": limits } });
     let servers = json!({ "s": { "url": server.url(), "prices": { "echo": 0.01 } } });

@@ -20,7 +20,8 @@ fn files(gate: &Gate) -> Vec<(PathBuf, Vec<u8>)> {
 
 #[test]
 fn a_denial_that_the_trail_only_counts_is_in_the_totals() {
-    let (server, token) = (upstream(), new_token());
+    let server = upstream();
+    let token = new_token();
     let gate = Gate::start(&config(
         &server,
         &token,
@@ -37,7 +38,8 @@ fn a_denial_that_the_trail_only_counts_is_in_the_totals() {
 
 #[test]
 fn totals_equal_the_trails_sums_and_outlast_a_restart_with_any_sink() {
-    let (server, token) = (upstream(), new_token());
+    let server = upstream();
+    let token = new_token();
     let text = config(
         &server,
         &token,
@@ -105,7 +107,8 @@ fn totals_equal_the_trails_sums_and_outlast_a_restart_with_any_sink() {
 #[test]
 fn a_kill_loses_under_a_minute_and_marks_its_day() {
     let _simulation = Simulation::beside_processes();
-    let (server, token) = (upstream(), new_token());
+    let server = upstream();
+    let token = new_token();
     let mut gate = Gate::start(&config(&server, &token, &json!({}), &Value::Null));
     draw(&gate.client("s", &token), json!(1));
     pause(Duration::from_secs(30));
@@ -126,7 +129,8 @@ fn a_kill_loses_under_a_minute_and_marks_its_day() {
 #[test]
 fn a_damaged_file_and_the_day_of_an_upgrade_are_incomplete() {
     for is_upgrade in [false, true] {
-        let (server, token) = (upstream(), new_token());
+        let server = upstream();
+        let token = new_token();
         let mut gate = Gate::start(&config(&server, &token, &json!({}), &Value::Null));
         draw(&gate.client("s", &token), json!(1));
         gate.signal(Signal::TERM);

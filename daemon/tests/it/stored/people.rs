@@ -13,7 +13,8 @@ use support::{
 
 #[test]
 fn a_sign_in_its_token_a_name_and_a_days_totals_open() {
-    let (home, server) = (Home::of("people-1"), upstream());
+    let home = Home::of("people-1");
+    let server = upstream();
     home.move_server("tollgate.yaml", &server.url());
     let config = home
         .text("tollgate.yaml")
