@@ -169,7 +169,9 @@ class Trial:
         try:
             eventually("the demo has printed its commands", lambda: "/enter?code=" in log.read_text())
             examples = Path(log.read_text().partition(":  cat ")[2].splitlines()[0]).read_text()
-            commands = [part for part in (log.read_text() + examples).split("\n\n") if part.startswith("curl ")]
+            # The demo prints the examples of that file too, unless its output is a terminal.
+            parts = dict.fromkeys(part.strip() for part in (log.read_text() + "\n\n" + examples).split("\n\n"))
+            commands = [part for part in parts if part.startswith("curl ")]
             allowed, denied, masked = (json.loads(run("sh", "-c", command))["result"] for command in commands)
             assert not allowed.get("isError") and denied["isError"], (allowed, denied)
             assert "[masked card" in masked["content"][0]["text"], masked
