@@ -19,8 +19,9 @@ use super::{
 };
 use proto::faults::Fault;
 
-/// Most seeds that a fault may stay undetected. The rarest, `LetGoEarly`, does harm in one of several hundred.
-const SEEDS: u64 = 4_000;
+/// Most seeds that a fault may stay undetected. The rarest, `RefundStaysSpent`, does harm in one of
+/// a few thousand. The search for a fault ends at the first seed that shows it.
+const SEEDS: u64 = 20_000;
 
 const NOTHING_TWICE: &str = "spent + returned + bucket <= granted";
 const ONLY_RETURNS: &str = "only what was returned is credited";
