@@ -137,7 +137,7 @@ pub enum Change {
         id: ApprovalId,
         nonce: u64,
     },
-    /// Lets an approval expire now, because its grant or its server is no longer what it was.
+    /// Lets an approval expire now, because no yes could let its call pass any more.
     Withdraw {
         id: ApprovalId,
     },
@@ -574,6 +574,13 @@ impl FromIterator<Approval> for Approvals {
 }
 
 impl Question {
+    /// The tool as policies name it. `None`: the question is about a resource or a prompt, or it
+    /// may have spelled out a character of the name.
+    pub fn tool_name(&self) -> Option<&str> {
+        let is_item = self.tool == "resources/read" || self.tool.starts_with("prompts/get ");
+        (!is_item && !self.tool.contains("<U+")).then_some(&self.tool)
+    }
+
     fn fits(&self) -> bool {
         let texts = [
             &self.grant,

@@ -156,6 +156,7 @@ impl Gateway {
             views: views(),
             store: shared.approvals.clone(),
             identities: shared.identities.clone(),
+            catalog: shared.catalog.clone(),
             sealer: shared.sealer.clone(),
         };
         spawn_local(withdrawals.run());

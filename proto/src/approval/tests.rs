@@ -214,3 +214,19 @@ fn a_retracted_yes_stays_gone_when_its_command_comes_again() {
     );
     assert_eq!(pending(&table), [0; 3]);
 }
+
+#[test]
+fn only_a_question_about_a_tool_has_a_tools_name() {
+    for (shown, is_tool) in [
+        ("delete_customer", true),
+        ("resources/read", false),
+        ("prompts/get summary", false),
+        ("echo<U+200B>", false),
+    ] {
+        let question = Question {
+            tool: shown.into(),
+            ..Question::default()
+        };
+        assert_eq!(question.tool_name(), is_tool.then_some(shown));
+    }
+}

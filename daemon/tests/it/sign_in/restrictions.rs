@@ -3,6 +3,7 @@
 use super::explain;
 use serde_json::{Value, json};
 use support::{
+    approver::Approver,
     dashboard::Tab,
     issuer::{Issuer, changed},
     operator::Operator,
@@ -185,6 +186,42 @@ fn a_new_restriction_ends_a_call_that_waits_for_an_approval() {
         .done("grant add --id contractors --who groups=contractors --restricts --server *=quiet");
     assert_has(waiting.reply().text(), &["DENIED", "contractors"]);
     assert_eq!(server.recorder().count("echo"), 0);
+    eventually("its approval is closed", || {
+        !operator.done("approvals").contains("echo")
+    });
+}
+
+#[test]
+fn a_new_restriction_closes_the_approvals_of_the_tools_that_it_denies() {
+    let by_name = json!({ "version": "1", "default": "deny", "tools": { "list_customers": {} } });
+    let by_risk = json!({ "version": "1", "default": "allow", "posture": "read-only" });
+    for policy in [by_name, by_risk] {
+        let server = upstream();
+        let issuer = Issuer::start();
+        let text = config(&server, &issuer.auth(), &json!([staff("open")]))
+            .replace(r#""tools":{}"#, r#""all_tools":{"approve":[{}]}"#)
+            .replace(
+                "policies: {",
+                &format!("policies: {{ narrow: {{ inline: {policy} }},"),
+            );
+        let gate = start(&format!("{text}approvals: {{ hold: 0s }}\n"));
+        let approver = Approver::at(&gate);
+        let restricted = client(&gate, "/mcp/s", &contractor(&issuer));
+        let other = client(&gate, "/mcp/s", &issuer.token(json!({ "sub": "bob" })));
+        restricted.call("list_customers", json!({}));
+        restricted.call("delete_customer", json!({}));
+        other.call("delete_customer", json!({}));
+        let mut expected = approver.open();
+        expected.retain(|open| open.tool == "list_customers" || open.person == Some("bob".into()));
+        assert_eq!((approver.open().len(), expected.len()), (3, 2));
+
+        operator(&gate)
+            .done("grant add --id r --who groups=contractors --restricts --server *=narrow");
+        // A posture needs the tool's definition, which the gateway learns from a list.
+        restricted.modern("tools/list", json!({}));
+        eventually("one approval is closed", || approver.open().len() < 3);
+        assert_eq!(json!(approver.open()), json!(expected), "{policy}");
+    }
 }
 
 #[test]

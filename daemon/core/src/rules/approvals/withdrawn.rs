@@ -10,13 +10,15 @@ use crate::{
         seal::Sealer,
         view::{ActiveView, Binding, Grant, Transport, View, split_grant_id},
     },
+    servers::catalog::Catalog,
 };
 use proto::{
     admin::people::AdminRole,
-    approval::{Approval, Approver, Change, Query, Terms},
+    approval::{Approval, Approver, Change, Query, Question, Terms},
     grant::TokenHash,
     id::NodeId,
     identity::Claims,
+    policy::{Rating, Risk, outlook::Outcome},
 };
 use std::{sync::Arc, time::Duration};
 use tokio::time::timeout;
@@ -166,6 +168,7 @@ pub struct Withdrawals {
     pub views: Arc<ActiveView>,
     pub store: Arc<ApprovalStore>,
     pub identities: Arc<Identities>,
+    pub catalog: Arc<Catalog>,
     pub sealer: Sealer,
 }
 
@@ -225,7 +228,7 @@ impl Withdrawals {
                 self.store
                     .change(Change::Withdraw { id: approval.id })
                     .await?;
-                tracing::info!(target: LOG, id = %approval.id, "an approval is closed: its grant or its server has changed");
+                tracing::info!(target: LOG, id = %approval.id, "an approval is closed: its grant, its server or its person's restrictions have changed");
             } else {
                 self.store
                     .retract_withdrawn(approval, &self.views, &view)
@@ -262,8 +265,27 @@ impl Withdrawals {
         };
         let grant = grant.filter(|grant| !grant.revoked && grant.lives(clock::now().unix_ms));
         let binding = grant.and_then(|grant| grant.servers.get(&*approval.question.server));
-        grant
+        let has_changed = grant
             .zip(binding)
-            .is_none_or(|(grant, binding)| target(grant, binding, &self.sealer) != terms.target)
+            .is_none_or(|(grant, binding)| target(grant, binding, &self.sealer) != terms.target);
+        has_changed || person.is_some_and(|key| self.is_restricted(&approval.question, key, view))
+    }
+
+    /// Whether the person with this key has restrictions, under which no call of the tool passes.
+    /// In doubt the approval stays open, since an approved call is judged again anyway.
+    fn is_restricted(&self, question: &Question, key: &str, view: &View) -> bool {
+        let server = &*question.server;
+        if let Some(tool) = question.tool_name()
+            && let Some(person) = self.identities.people.token_of(key)
+            && !view.restrictions_of(&person, Some(server)).is_empty()
+            && let Ok((_, binding)) = view.binding_of(&person, server, clock::now().unix_ms)
+            && let Some(policy) = &binding.policy
+        {
+            let tools = self.catalog.tools(&binding.server.name);
+            let risk = tools.as_ref().and_then(|tools| tools.risk(tool));
+            let mildest = risk.map_or(Rating::declared(Risk::Low), |risk| risk.mildest());
+            return policy.outlook(tool, &mildest.into(), false).outcome == Outcome::Denied;
+        }
+        false
     }
 }
