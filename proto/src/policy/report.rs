@@ -16,7 +16,7 @@ pub use dispatchers::{Dispatcher, bypassed_rules};
 pub use guards::sentences as guard_sentences;
 pub use one_call::{CallReport, Circumstances, UNDETERMINED, call, call_in};
 pub use risks::{BaselineChange, baseline_changes, baseline_effects, compare_baselines};
-pub use schemas::{Declared, unguarded_arguments, unmatched_paths};
+pub use schemas::{Declared, unguarded_arguments, unmatched_counts, unmatched_paths};
 
 use super::{
     Loaded,

@@ -71,6 +71,14 @@ fn free_tools(
     Ok(free)
 }
 
+fn declared(tools: &RatedTools) -> impl Iterator<Item = Declared<'_>> {
+    tools.iter().map(|(tool, _)| Declared {
+        kind: TargetKind::Tool,
+        name: &tool.name,
+        schema: &tool.input_schema,
+    })
+}
+
 /// Prints the tools of each server. Returns warnings about names that no server of their policy has; `Err`: a server could
 /// not be reached, after all others were.
 pub(super) fn check(
@@ -174,6 +182,14 @@ pub(super) fn check(
     for warning in idle_prices(view, &tools) {
         out.remark("warning", format!("warning: {warning}"));
     }
+    for (name, listed) in &*definitions {
+        let server = view.servers.get(name);
+        if let Some(prices) = server.and_then(|own| own.rules.prices.as_ref()) {
+            for warning in report::unmatched_counts(prices, &Vec::from_iter(declared(listed))) {
+                out.remark("warning", format!("warning: server {name}: {warning}"));
+            }
+        }
+    }
     for own in &view.baseline.except {
         let glob = Glob::new(&own.tool);
         if tools
@@ -242,11 +258,7 @@ pub(super) fn check(
         let tools = servers
             .iter()
             .filter_map(|server| definitions.get(&server.name));
-        let declared = Vec::from_iter(tools.flatten().map(|(tool, _)| Declared {
-            kind: TargetKind::Tool,
-            name: &tool.name,
-            schema: &tool.input_schema,
-        }));
+        let declared = Vec::from_iter(tools.flat_map(declared));
         unmatched.extend(report::unmatched_paths(&policy.loaded, &declared));
         unmatched.extend(in_sections(out, &lister, policy, &servers));
         let is_said = |new: &Problem| {

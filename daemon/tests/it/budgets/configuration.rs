@@ -59,6 +59,18 @@ fn check_names_a_budget_that_no_price_reaches_and_the_tools_without_a_price() {
 }
 
 #[test]
+fn check_names_a_count_that_no_priced_tool_takes() {
+    let server = upstream();
+    let text = config(&server, &new_token(), &json!({}), &json!({ "max": 1 }));
+    let said = |path| check(&text.replace("args.count", path), &["--live"]).0;
+    assert_has(
+        said("args.stepps"),
+        &["warning: server s: no tool", "args.stepps", "height, steps"],
+    );
+    assert!(!said("args.steps").contains("args.steps"));
+}
+
+#[test]
 fn a_misspelled_price_of_a_stored_server_is_reported() {
     let server = upstream();
     let gate = Gate::start("policies: { p: { inline: { version: '1', default: allow } } }\n");

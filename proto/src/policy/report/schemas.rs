@@ -1,10 +1,10 @@
-//! What a tool's schema shows to be missing from its rules.
+//! What a tool's schema shows to be wrong with its rules or its price.
 
 use crate::{
     doc::Problem,
     names::{Glob, Names, PAIRS_MAX, fold},
     policy::{
-        Loaded,
+        Loaded, Prices,
         ir::{Amount, Guards, SourceLocation, Step, Subject, TargetKind, Test},
         path::{Path, Segment},
     },
@@ -131,6 +131,26 @@ pub fn unmatched_paths(loaded: &Loaded, declared: &[Declared<'_>]) -> Vec<Proble
         }
     }
     problems
+}
+
+/// Sentences about each `times` that leads to no argument of any of the tools with its price.
+pub fn unmatched_counts(prices: &Prices, tools: &[Declared<'_>]) -> Vec<String> {
+    let sentences = prices.written.iter().filter_map(|(name, price)| {
+        let path = price.times.as_ref()?;
+        let priced = tools
+            .iter()
+            .filter(|tool| prices.of(tool.name) == Some(price));
+        let texts = Vec::from_iter(priced.map(|tool| tool.schema.to_string()));
+        let schemas = Vec::from_iter(texts.iter().map(|text| Schema::read(text.as_bytes())));
+        let arguments = schemas.first()?.argument_names().join(", ");
+        (!schemas.iter().any(|schema| may_have(schema, path))).then(|| {
+            format!(
+                "no tool with the price of `{name}` has the argument {path}, so each call counts \
+                 once; the arguments are [{arguments}]"
+            )
+        })
+    });
+    sentences.collect()
 }
 
 /// A rule against the presence of an argument may well name one that no schema has.
