@@ -1,13 +1,19 @@
 //! One view from the files and the cluster. What did not change is not read, compiled or bound again.
 
+mod cache;
+mod warnings;
+
+pub(crate) use warnings::unstartable_commands;
+
+use self::cache::{Cache, refresh};
 use super::{
     file_ends::FileEnds,
     imported::{self, Leftover},
 };
 use crate::{
     config::{
-        AccessSet, Bindings, Entry, FileProblem, GrantDocument, Loaded, PolicyDocument, Reading,
-        Rejected, Resources, Surroundings, Unusable, resource, watch::Seen, who_problem,
+        AccessSet, Bindings, Entry, FileProblem, GrantDocument, Loaded, PolicyDocument, Rejected,
+        Resources, Surroundings, Unusable, resource, watch::Seen, who_problem,
     },
     view::{AccessSummary, Binding, DefinedIn, Grant, Server, Unresolved, View},
 };
@@ -15,7 +21,6 @@ use foldhash::fast::RandomState;
 use proto::{
     admin::control::a_kind,
     control::{Control, Kind, Resource},
-    doc::{ProblemKind, Severity},
     grant::TokenHash,
     id::ServerName,
 };
@@ -41,18 +46,6 @@ pub(crate) struct ViewBuilder {
     epoch: u64,
     rejected: Rejected,
     pub(super) file_ends: FileEnds,
-}
-
-type Cache<T> = HashMap<String, Arc<CachedResource<T>>, RandomState>;
-
-/// A resource of the cluster as it was read at a version.
-struct CachedResource<T> {
-    version: u64,
-    value: Option<Arc<T>>,
-    /// Its errors; without any it can be activated.
-    why: Vec<String>,
-    remarks: Vec<FileProblem>,
-    seen: Vec<Seen>,
 }
 
 /// A grant under its tokens, as it was last bound.
@@ -318,7 +311,7 @@ impl ViewBuilder {
             stops: None,
             control: control.version(),
             unresolved: failures.0.into_values().collect(),
-            warnings: self.warnings(&servers),
+            warnings: Vec::new(),
             grants,
             people,
             restricted: Default::default(),
@@ -334,26 +327,7 @@ impl ViewBuilder {
             hosts: files.view.hosts.clone(),
             origins: files.view.origins.clone(),
         };
-        view.warnings.extend(view.unknown_approvers());
-        view.warnings.extend(view.idle_rules());
-        let entries = self.leftovers(files).map(|left| left.warning());
-        view.warnings.extend(BTreeSet::from_iter(entries));
-        view.warnings.extend(deleted.into_iter().map(deleted_entry));
-        let revocations = view.grants_of_people().filter(|grant| grant.revoked);
-        let revocations = revocations.chain(view.restrictions());
-        let futile = Vec::from_iter(revocations.filter_map(|grant| {
-            let issuer = crate::config::unknown_issuer(grant.who.as_ref()?, &view.auth)?;
-            let verb = if grant.revoked {
-                "revokes"
-            } else {
-                "restricts"
-            };
-            Some(format!(
-                "the grant `{}` {verb} nobody of `{issuer}`, which is no issuer of `auth`",
-                grant.id
-            ))
-        }));
-        view.warnings.extend(futile);
+        view.warnings = self.warnings(&view, files, deleted);
         view
     }
 
@@ -399,45 +373,6 @@ impl ViewBuilder {
             .values()
             .filter_map(|cached| cached.value.as_deref());
         stored.flat_map(move |grant| imported::leftovers(files, grant))
-    }
-
-    /// Commands that cannot start, then what is wrong with policies and servers of the cluster, which no `check` of a file
-    /// shows.
-    fn warnings(&self, servers: &BTreeMap<ServerName, Arc<Server>>) -> Vec<String> {
-        let mut warnings = Vec::from_iter(unstartable_commands(servers));
-        warnings.extend(self.policy_faults());
-        for (name, server) in servers {
-            let cached = self
-                .servers
-                .get(&**name)
-                .filter(|_| server.origin == DefinedIn::Cluster);
-            for FileProblem { problem, .. } in cached.iter().flat_map(|cached| &cached.remarks) {
-                if problem.severity == Severity::Warning
-                    && problem.kind != ProblemKind::NeedsSameUser
-                {
-                    warnings.push(format!("server {name}: {}", problem.message));
-                }
-            }
-        }
-        warnings
-    }
-
-    fn policy_faults(&self) -> Vec<String> {
-        let documents = self
-            .policies
-            .values()
-            .filter_map(|cached| cached.value.as_deref());
-        let faults = documents.flat_map(|policy| {
-            policy.faults().take(WHY_MAX).map(|fault| {
-                format!(
-                    "policy {}, line {}: {}. Until it is put again, it denies what this rule may cover",
-                    policy.name, fault.at.line, fault.message
-                )
-            })
-        });
-        let mut faults: Vec<_> = faults.collect();
-        faults.sort_unstable();
-        faults
     }
 
     /// The memory of the patterns of the cluster's policies other than these, bytes.
@@ -503,15 +438,6 @@ impl ViewBuilder {
     }
 }
 
-/// A warning for each command that this node may not start.
-pub(crate) fn unstartable_commands(
-    servers: &BTreeMap<ServerName, Arc<Server>>,
-) -> impl Iterator<Item = String> {
-    let stopped = servers.iter().filter(|(_, server)| server.cannot_start());
-    let why = resource::NEEDS_SAME_USER;
-    stopped.map(move |(name, _)| format!("server {name} {}: {why}", super::CANNOT_START))
-}
-
 /// The access sets that can be used, as they are shown.
 fn summaries(resources: &Resources, files: &Loaded) -> Arc<[AccessSummary]> {
     let usable = resources.access.iter();
@@ -539,49 +465,6 @@ fn same(old: &Bindings, new: &Bindings) -> bool {
                 Arc::ptr_eq(&old.server, &binding.server) && policy(old) == policy(binding)
             })
         })
-}
-
-/// Reads documents that are new and forgets deleted ones. Returns whether there were any.
-fn refresh<T>(
-    cache: &mut Cache<T>,
-    kind: Kind,
-    (control, with): (&Control, Surroundings<'_>),
-    read: fn(&str, &[u8], Surroundings<'_>) -> Reading<T>,
-) -> bool {
-    let before = cache.len();
-    cache.retain(|name, cached| {
-        let found = control.get(kind, name);
-        found.is_some_and(|resource| resource.version == cached.version)
-    });
-    let mut changed = cache.len() != before;
-    for resource in control.iter(kind) {
-        if let (false, Some(body)) = (cache.contains_key(&resource.name), &resource.body) {
-            let reading = read(&resource.name, body, with);
-            let errors = || reading.problems.iter().filter(|found| found.is_error());
-            let remarks = reading.problems.iter().filter(|found| !found.is_error());
-            let fresh = CachedResource {
-                version: resource.version,
-                why: lines(errors().take(WHY_MAX)),
-                remarks: remarks.cloned().collect(),
-                value: reading.value.map(Arc::new),
-                seen: reading.seen,
-            };
-            cache.insert(resource.name.clone(), Arc::new(fresh));
-            changed = true;
-        }
-    }
-    changed
-}
-
-fn lines<'a>(problems: impl Iterator<Item = &'a FileProblem>) -> Vec<String> {
-    problems.map(ToString::to_string).collect()
-}
-
-fn deleted_entry(id: &str) -> String {
-    format!(
-        "the token of `{id}` has moved into the gateway, and no file can bring it back: remove \
-         the entry, or give it a token from `tollgate grant new`"
-    )
 }
 
 fn in_both(resource: &Resource) -> String {

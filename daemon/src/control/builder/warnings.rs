@@ -1,0 +1,111 @@
+//! What operators are told about a view that can be activated.
+
+use super::{ViewBuilder, WHY_MAX};
+use crate::{
+    config::{FileProblem, Loaded, resource, unknown_issuer},
+    control::CANNOT_START,
+    view::{DefinedIn, Server, View},
+};
+use proto::{
+    doc::{ProblemKind, Severity},
+    id::ServerName,
+};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+impl ViewBuilder {
+    /// `deleted` is the result of [`Self::deleted_entries`].
+    pub(super) fn warnings(
+        &self,
+        view: &View,
+        files: &Loaded,
+        deleted: BTreeSet<&str>,
+    ) -> Vec<String> {
+        let mut warnings = self.server_and_policy_warnings(&view.servers);
+        warnings.extend(view.unknown_approvers());
+        warnings.extend(view.idle_rules());
+        let entries = self.leftovers(files).map(|left| left.warning());
+        warnings.extend(BTreeSet::from_iter(entries));
+        warnings.extend(deleted.into_iter().map(deleted_entry));
+        warnings.extend(futile_grants(view));
+        warnings
+    }
+
+    /// Commands that cannot start, then what is wrong with policies and servers of the cluster, which no `check` of a file
+    /// shows.
+    fn server_and_policy_warnings(
+        &self,
+        servers: &BTreeMap<ServerName, Arc<Server>>,
+    ) -> Vec<String> {
+        let mut warnings = Vec::from_iter(unstartable_commands(servers));
+        warnings.extend(self.policy_faults());
+        for (name, server) in servers {
+            let cached = self
+                .servers
+                .get(&**name)
+                .filter(|_| server.origin == DefinedIn::Cluster);
+            for FileProblem { problem, .. } in cached.iter().flat_map(|cached| &cached.remarks) {
+                if problem.severity == Severity::Warning
+                    && problem.kind != ProblemKind::NeedsSameUser
+                {
+                    warnings.push(format!("server {name}: {}", problem.message));
+                }
+            }
+        }
+        warnings
+    }
+
+    fn policy_faults(&self) -> Vec<String> {
+        let documents = self
+            .policies
+            .values()
+            .filter_map(|cached| cached.value.as_deref());
+        let faults = documents.flat_map(|policy| {
+            policy.faults().take(WHY_MAX).map(|fault| {
+                format!(
+                    "policy {}, line {}: {}. Until it is put again, it denies what this rule may cover",
+                    policy.name, fault.at.line, fault.message
+                )
+            })
+        });
+        let mut faults: Vec<_> = faults.collect();
+        faults.sort_unstable();
+        faults
+    }
+}
+
+/// A warning for each command that this node may not start.
+pub(crate) fn unstartable_commands(
+    servers: &BTreeMap<ServerName, Arc<Server>>,
+) -> impl Iterator<Item = String> {
+    let stopped = servers.iter().filter(|(_, server)| server.cannot_start());
+    let why = resource::NEEDS_SAME_USER;
+    stopped.map(move |(name, _)| format!("server {name} {CANNOT_START}: {why}"))
+}
+
+/// A warning for each revocation or restriction that names an unknown issuer.
+fn futile_grants(view: &View) -> impl Iterator<Item = String> {
+    let revocations = view.grants_of_people().filter(|grant| grant.revoked);
+    let revocations = revocations.chain(view.restrictions());
+    revocations.filter_map(|grant| {
+        let issuer = unknown_issuer(grant.who.as_ref()?, &view.auth)?;
+        let verb = if grant.revoked {
+            "revokes"
+        } else {
+            "restricts"
+        };
+        Some(format!(
+            "the grant `{}` {verb} nobody of `{issuer}`, which is no issuer of `auth`",
+            grant.id
+        ))
+    })
+}
+
+fn deleted_entry(id: &str) -> String {
+    format!(
+        "the token of `{id}` has moved into the gateway, and no file can bring it back: remove \
+         the entry, or give it a token from `tollgate grant new`"
+    )
+}
