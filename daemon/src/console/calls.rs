@@ -98,7 +98,7 @@ fn of_counter(line: &AuditLine) -> String {
         .rule
         .as_deref()
         .and_then(|rule| rule.split_once("/limits/"));
-    parts.map_or_else(String::new, |(_, name)| format!(": {name}"))
+    parts.map_or_else(String::new, |(_, name)| format!(". Counter: {name}"))
 }
 
 /// Why it ended as it did, and what the rules have done to it. It is empty for most calls.
@@ -154,7 +154,7 @@ mod tests {
             ),
             (
                 json!({ "code": "limit", "message": "No more.", "rule": "/tools/t/limits/budget" }),
-                "No more: budget.",
+                "No more. Counter: budget.",
             ),
             (
                 json!({ "code": "mask", "rule": "(placeholder)" }),
