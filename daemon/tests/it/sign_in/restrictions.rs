@@ -207,10 +207,15 @@ fn a_new_restriction_closes_the_approvals_of_the_tools_that_it_denies() {
         let gate = start(&format!("{text}approvals: {{ hold: 0s }}\n"));
         let approver = Approver::at(&gate);
         let restricted = client(&gate, "/mcp/s", &contractor(&issuer));
-        let other = client(&gate, "/mcp/s", &issuer.token(json!({ "sub": "bob" })));
+        let bob = |groups: &[&str]| {
+            let token = issuer.token(json!({ "sub": "bob", "groups": groups }));
+            client(&gate, "/mcp/s", &token)
+        };
+        bob(&[]).call("delete_customer", json!({}));
         restricted.call("list_customers", json!({}));
         restricted.call("delete_customer", json!({}));
-        other.call("delete_customer", json!({}));
+        // The token that has asked decides, and not the person's latest.
+        bob(&["contractors"]).modern("tools/list", json!({}));
         let mut expected = approver.open();
         expected.retain(|open| open.tool == "list_customers" || open.person == Some("bob".into()));
         assert_eq!((approver.open().len(), expected.len()), (3, 2));

@@ -308,6 +308,7 @@ impl HeldRequest {
                 }
             }
         };
+        let asker = (context.caller.person.as_ref()).map(|person| person.identity.clone());
         let waiter = Waiter {
             store: &shared.approvals,
             views: &shared.views,
@@ -315,6 +316,9 @@ impl HeldRequest {
             can_confirm: self.can_confirm,
             names_approvals: shared.tenancy().names_approvals,
             announce: &|approval| {
+                if let Some(token) = &asker {
+                    shared.approvals.note_asker(approval.id, token.clone());
+                }
                 (shared.sole_client.iter()).for_each(|client| client.announce(approval))
             },
         };

@@ -5,7 +5,7 @@ use super::{
     large::{self, LargeArguments},
 };
 use crate::{
-    base::clock,
+    base::{clock, view::Identity},
     lock,
     state::storage::{Storage, StorageError},
 };
@@ -18,6 +18,7 @@ use proto::{
     id::{NodeId, RequestId},
 };
 use std::{
+    collections::HashMap,
     io,
     path::PathBuf,
     sync::{
@@ -89,6 +90,8 @@ pub struct ApprovalStore {
     large: LargeArguments,
     /// The requests in flight that are trial calls.
     pub(super) trials: Mutex<Vec<(RequestId, TrialCaller)>>,
+    /// The token with which a person has last asked for each pending approval at this node.
+    pub(super) askers: Mutex<HashMap<ApprovalId, Arc<Identity>>>,
     /// Some approval that this node has asked for, or has taken an answer to, may be pending.
     may_have_pending: AtomicBool,
 }
@@ -110,6 +113,7 @@ impl ApprovalStore {
             looking: tokio::sync::Mutex::default(),
             large: LargeArguments::default(),
             trials: Mutex::default(),
+            askers: Mutex::default(),
             may_have_pending: AtomicBool::new(true),
         }
     }

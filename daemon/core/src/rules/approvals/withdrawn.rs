@@ -8,19 +8,20 @@ use crate::{
         clock,
         hash::fingerprint,
         seal::Sealer,
-        view::{ActiveView, Binding, Grant, Transport, View, split_grant_id},
+        view::{ActiveView, Binding, Grant, Identity, Transport, View, split_grant_id},
     },
+    lock,
     servers::catalog::Catalog,
 };
 use proto::{
     admin::people::AdminRole,
-    approval::{Approval, Approver, Change, Query, Question, Terms},
+    approval::{Approval, ApprovalId, Approver, Change, Query, Terms},
     grant::TokenHash,
     id::NodeId,
     identity::Claims,
     policy::{Rating, Risk, outlook::Outcome},
 };
-use std::{sync::Arc, time::Duration};
+use std::{collections::HashSet, sync::Arc, time::Duration};
 use tokio::time::timeout;
 
 const LOG: &str = "daemon::approvals::withdrawn";
@@ -121,6 +122,12 @@ fn proof_hash(
 }
 
 impl ApprovalStore {
+    /// A person's tokens may have different claims, and so different restrictions.
+    pub fn note_asker(&self, id: ApprovalId, token: Arc<Identity>) {
+        lock(&self.askers).insert(id, token);
+        self.note_pending();
+    }
+
     /// Picks the nodes whose approvers this one judges: its own, and if it has approvers, those of voters that cannot do so.
     async fn judged_nodes(&self, view: &View) -> impl Fn(NodeId) -> bool + use<> {
         let own = self.node();
@@ -202,6 +209,8 @@ impl Withdrawals {
             .into_iter()
             .flatten()
             .filter(|(_, is_reachable)| !is_reachable);
+        // An asker who is noted after this may have an approval that the pages below lack.
+        let mut ended: HashSet<ApprovalId> = lock(&self.store.askers).keys().copied().collect();
         let mut pending = Vec::new();
         for node in silent.map(|(node, _)| node).chain([node]) {
             let mut skip = 0;
@@ -215,6 +224,10 @@ impl Withdrawals {
                 }
             }
         }
+        for approval in &pending {
+            ended.remove(&approval.id);
+        }
+        lock(&self.store.askers).retain(|id, _| !ended.contains(id));
         for approval in &pending {
             let Some(view) = self.views.load() else {
                 break;
@@ -268,15 +281,16 @@ impl Withdrawals {
         let has_changed = grant
             .zip(binding)
             .is_none_or(|(grant, binding)| target(grant, binding, &self.sealer) != terms.target);
-        has_changed || person.is_some_and(|key| self.is_restricted(&approval.question, key, view))
+        has_changed || self.is_restricted(approval, view)
     }
 
-    /// Whether the person with this key has restrictions, under which no call of the tool passes.
+    /// Whether the person who has asked has restrictions, under which no call of the tool passes.
     /// In doubt the approval stays open, since an approved call is judged again anyway.
-    fn is_restricted(&self, question: &Question, key: &str, view: &View) -> bool {
-        let server = &*question.server;
-        if let Some(tool) = question.tool_name()
-            && let Some(person) = self.identities.people.token_of(key)
+    fn is_restricted(&self, approval: &Approval, view: &View) -> bool {
+        let server = &*approval.question.server;
+        let asker = lock(&self.store.askers).get(&approval.id).cloned();
+        if let Some(person) = asker
+            && let Some(tool) = approval.question.tool_name()
             && !view.restrictions_of(&person, Some(server)).is_empty()
             && let Ok((_, binding)) = view.binding_of(&person, server, clock::now().unix_ms)
             && let Some(policy) = &binding.policy
