@@ -185,7 +185,8 @@ pub(super) fn check(
     for (name, listed) in &*definitions {
         let server = view.servers.get(name);
         if let Some(prices) = server.and_then(|own| own.rules.prices.as_ref()) {
-            for warning in report::unmatched_counts(prices, &Vec::from_iter(declared(listed))) {
+            let listed: Vec<_> = declared(listed).collect();
+            for warning in report::unmatched_counts(prices, &listed) {
                 out.remark("warning", format!("warning: server {name}: {warning}"));
             }
         }
@@ -258,7 +259,7 @@ pub(super) fn check(
         let tools = servers
             .iter()
             .filter_map(|server| definitions.get(&server.name));
-        let declared = Vec::from_iter(tools.flat_map(declared));
+        let declared: Vec<_> = tools.flat_map(declared).collect();
         unmatched.extend(report::unmatched_paths(&policy.loaded, &declared));
         unmatched.extend(in_sections(out, &lister, policy, &servers));
         let is_said = |new: &Problem| {

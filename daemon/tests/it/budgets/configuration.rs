@@ -68,6 +68,11 @@ fn check_names_a_count_that_no_priced_tool_takes() {
         &["warning: server s: no tool", "args.stepps", "height, steps"],
     );
     assert!(!said("args.steps").contains("args.steps"));
+
+    let price = r#"{"price":1,"times":"args.steps"}"#;
+    let equal = format!(r#""echo":{price},"progress":{price}"#);
+    let (said, _) = check(&text.replace(r#""ask":1"#, &equal), &["--live"]);
+    assert_has(said, &["the price of `echo` has the argument args.steps"]);
 }
 
 #[test]

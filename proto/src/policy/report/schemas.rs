@@ -11,6 +11,7 @@ use crate::{
     schema::Schema,
 };
 use serde_json::Value;
+use std::ptr;
 
 /// The usual names of the argument that says who gets a message, and of those that send copies; folded.
 const RECIPIENTS: [&str; 5] = [
@@ -137,11 +138,14 @@ pub fn unmatched_paths(loaded: &Loaded, declared: &[Declared<'_>]) -> Vec<Proble
 pub fn unmatched_counts(prices: &Prices, tools: &[Declared<'_>]) -> Vec<String> {
     let sentences = prices.written.iter().filter_map(|(name, price)| {
         let path = price.times.as_ref()?;
-        let priced = tools
+        // Another entry may have an equal price.
+        let has_price = |tool: &str| prices.of(tool).is_some_and(|own| ptr::eq(own, price));
+        let priced = tools.iter().filter(|tool| has_price(tool.name));
+        let texts: Vec<_> = priced.map(|tool| tool.schema.to_string()).collect();
+        let schemas: Vec<_> = texts
             .iter()
-            .filter(|tool| prices.of(tool.name) == Some(price));
-        let texts = Vec::from_iter(priced.map(|tool| tool.schema.to_string()));
-        let schemas = Vec::from_iter(texts.iter().map(|text| Schema::read(text.as_bytes())));
+            .map(|text| Schema::read(text.as_bytes()))
+            .collect();
         let arguments = schemas.first()?.argument_names().join(", ");
         (!schemas.iter().any(|schema| may_have(schema, path))).then(|| {
             format!(
