@@ -9,6 +9,7 @@ use crate::{
 };
 use std::{
     cell::{Cell, RefCell},
+    hash::{BuildHasher as _, RandomState},
     rc::Rc,
     sync::{Arc, OnceLock, atomic::Ordering::Relaxed},
     time::Duration,
@@ -206,10 +207,15 @@ struct WindowState {
 
 /// What marks the calls of a key in a window.
 pub(super) fn mark(key: usize, window: u64) -> String {
-    // The record may hold the calls of earlier runs.
     static RUN: OnceLock<u64> = OnceLock::new();
-    let run = RUN.get_or_init(unix_ms);
+    let run = RUN.get_or_init(new_run_id);
     format!("lt-{run:x}-{key}-{window}-")
+}
+
+/// Tells this run's calls from those of other runs in the same record. It is random, because runs
+/// that overlap all send their first call at the same moment after a window's border.
+fn new_run_id() -> u64 {
+    RandomState::new().hash_one(unix_ms())
 }
 
 async fn drive(
@@ -294,5 +300,17 @@ impl WindowState {
         counts
             .get(key)
             .map_or((0, 0), |c| (c.window.sent, c.window.admitted))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::collections::HashSet;
+
+    #[test]
+    fn runs_that_begin_together_mark_their_calls_differently() {
+        let ids: HashSet<_> = (0..100).map(|_| new_run_id()).collect();
+        assert_eq!(ids.len(), 100);
     }
 }
