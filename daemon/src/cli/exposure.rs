@@ -59,7 +59,7 @@ fn warnings(
 }
 
 /// The folder that an argument names, alone or as the value of an option. Servers expand `~` themselves.
-fn folder(argument: &Path, dir: Option<&Path>) -> Option<PathBuf> {
+pub(super) fn folder(argument: &Path, dir: Option<&Path>) -> Option<PathBuf> {
     let option = argument.to_str().filter(|text| text.starts_with('-'));
     let named = option
         .and_then(|text| text.split_once('='))

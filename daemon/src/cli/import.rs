@@ -53,7 +53,8 @@ pub struct ImportArgs {
     /// Whose file it is [default: by its name, folder and keys]
     #[arg(long, value_enum)]
     client: Option<App>,
-    /// Directory for tollgate.yaml, secrets/ and audit/, or with --wrap for policies/ [default: this one, or ~/.config/tollgate if a server can write here]
+    /// Directory for tollgate.yaml, secrets/ and audit/, or with --wrap for policies/
+    /// [default: this one, or ~/.config/tollgate if a file server may open this one]
     #[arg(long, value_name = "DIR")]
     out: Option<PathBuf>,
     /// `out`, or the directory that is chosen in its place.

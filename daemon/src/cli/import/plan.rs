@@ -323,7 +323,8 @@ impl<'a> Plan<'a> {
                 );
             }
         }
-        let (mut has_commands, mut without_project) = (false, Vec::new());
+        let mut has_commands = false;
+        let mut without_project = Vec::new();
         for &entry in new {
             let policy = policies.get(&*entry.keys).copied();
             let added = server::translate(file, entry).and_then(|mut server| {
@@ -401,7 +402,8 @@ fn client_name(args: &ImportArgs, file: &Document) -> anyhow::Result<String> {
 fn policy_advice(args: &ImportArgs, unrestricted: &[String]) -> Option<String> {
     let name = unrestricted.first()?;
     let policy = quoted(&args.folder.join(format!("{name}.policy.yaml")));
-    let (config, out) = (quoted(&args.folder.join(CONFIG)), quoted(&args.folder));
+    let config = quoted(&args.folder.join(CONFIG));
+    let out = quoted(&args.folder);
     let mut again = args.command();
     again += if args.write { " --write" } else { "" };
     again += if args.system { " --system" } else { "" };

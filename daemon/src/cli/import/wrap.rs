@@ -69,6 +69,21 @@ pub(super) fn warnings(
         .collect()
 }
 
+/// Whether an entry's command looks like a file server: it is given a folder, or has the name of
+/// the official one, which needs no argument.
+pub(super) fn opens_folders(file: &Document, entry: &Entry) -> bool {
+    let Ok(line) = CommandLine::of(&entry.value) else {
+        return false;
+    };
+    let project = file.project(entry).unwrap_or(&file.origin.base);
+    let is_folder = |word| exposure::folder(Path::new(&word), Some(project)).is_some();
+    let mut words = line.args.iter().chain([&line.program]);
+    words.any(|word| word.contains("filesystem"))
+        || filled_in(file, entry, &line.args)
+            .into_iter()
+            .any(is_folder)
+}
+
 /// The path of a wrapped server's policy in `folder`, which is made if there is none.
 pub(super) fn own_policy(entry: &Entry, folder: &Path, changes: &mut Changes) -> String {
     let mut name = names::plain(&entry.name, "_-", 60);

@@ -180,7 +180,13 @@ fn without_out_a_new_policy_goes_where_no_imported_server_can_write_it() {
             String::from_utf8(output.stderr).unwrap(),
         )
     };
-    for (options, written) in [(&[][..], "tollgate.yaml"), (&["--wrap"], "wrap/policies")] {
+    for (options, written) in [(&[][..], "tollgate.yaml"), (&["--wrap"], "wrap/app-")] {
+        // The server is given another folder, but may follow the client's roots.
+        let project = serving("docs");
+        project.write("app/docs/file", "");
+        assert!(import(&project, options).0);
+        assert!(!project.holds("app", "default"));
+
         let project = serving(".");
         let (is_done, said) = import(&project, options);
         assert!(is_done && !said.contains("is given the folder"), "{said}");
