@@ -125,6 +125,10 @@ impl DirectoryTrail {
         let Some(journal) = self.journal.get() else {
             return;
         };
+        // On a full disk the call stays in the journal, from which the next start writes its line.
+        if !lock(&self.unwritten).kept.is_empty() {
+            return;
+        }
         let mut forwarded = lock(&self.forwarded);
         journal.give_back(
             forwarded

@@ -162,6 +162,22 @@ fn while_the_trail_cannot_be_written_calls_are_denied_and_no_record_is_lost() {
 }
 
 #[test]
+fn the_call_that_ran_as_the_disk_filled_is_recorded_at_the_next_start() {
+    let home = home(&json!({ "echo": {} }));
+    let mut first = wrap(&home, &["--state", "state"]);
+    let file = home.path().join("state/audit.jsonl");
+    fs::remove_file(&file).unwrap();
+    fs::create_dir(&file).unwrap();
+    assert_eq!(denial(&first.echo()), None);
+    first.finish();
+    fs::remove_dir(&file).unwrap();
+    wrap(&home, &["--state", "state"]).finish();
+    let lines = recorded(&home);
+    let calls = lines.iter().filter(|line| line["tool"] == "echo");
+    assert_eq!(calls.count(), 1, "{lines:?}");
+}
+
+#[test]
 fn without_a_directory_to_write_to_a_wrap_runs_no_call_unless_its_trail_is_off() {
     let home = home(&json!({ "echo": {} }));
     let nowhere = ["--state", "files.json/state"];
