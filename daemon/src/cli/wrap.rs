@@ -326,6 +326,7 @@ fn setup(args: &WrapArgs, mut used: PolicyInUse) -> anyhow::Result<Setup> {
         pins: PinStore::in_directory(&used.state, &address(args), &label),
         shared_directory: default_states(),
         later_policies: used.later_policies.take(),
+        receipts: used.receipts.take(),
         is_protected: args.entry.is_given(),
         has_other_answerer: args
             .entry

@@ -1,22 +1,24 @@
 //! `tollgate hook`: judges the MCP calls of a client whose servers were not started through `wrap`
 //! (docs/src/hook.md).
 //!
-//! `report` reads what the client says, and `names` undoes its spelling. `proof` finds out whether a
+//! `report` reads what the client says, and `names` undoes its spelling. `claims` says whether a
 //! `wrap` will judge the call. Otherwise `server` finds the rules, `listed` the definitions, the
-//! gateway of `wrap` decides by them, and `answer` tells the client. `observed` keeps what `status`
-//! reports.
+//! gateway of `wrap` decides by them, and `answer` tells the client. `receipts` keeps a `wrap` from
+//! counting that call again, and `observed` keeps what `status` reports.
 
 mod answer;
+mod claims;
 mod listed;
 mod names;
 mod near_rules;
 mod observed;
-mod proof;
+mod receipts;
 mod report;
 mod saved;
 mod server;
 
 pub(crate) use answer::{Answer, refusal};
+pub(super) use claims::receipts_for;
 pub(crate) use listed::ListableEntry;
 pub(super) use names::within_plugin;
 pub(super) use near_rules::near_rules;
@@ -47,6 +49,7 @@ use crate::{
 use anyhow::{Context as _, ensure};
 use names::ReportedTool;
 use proto::policy::Policy;
+use receipts::{CallFile, CallNote};
 use report::Report;
 use serde_json::{Map, Value, json};
 use server::EntryDoubt;
@@ -78,8 +81,27 @@ fn answer_to(report: &Report<'_>, phase: Phase, hold: Duration) -> anyhow::Resul
     let client = report.client;
     let is_disobeyed = phase == Phase::After && observed::note_end(report);
     let (server, tool) = HookedServer::of_call(report)?;
-    if !is_disobeyed && proof::is_judged_by_wrap(report, &server) {
-        return Ok(None);
+    let file = CallFile::new(client, &report.id.call, &server.name, &tool);
+    let mut note = CallNote::new();
+    match phase {
+        // The client may have started the server anew, and left the earlier `wrap` running.
+        Phase::Before if !server.would_start_in_wrap(report) => {
+            claims::withdraw(report, &server, &tool)
+        }
+        Phase::Before => {
+            note.session = Some(report.session.clone());
+            if claims::is_claimed(report, &server, &tool) {
+                file.and_then(|file| file.leave(&note));
+                return Ok(None);
+            }
+        }
+        Phase::After => match file.as_ref().and_then(CallFile::close) {
+            Some(taken) if !is_disobeyed => {
+                let _ = taken.state.map(|state| report.id.end(&state));
+                return Ok(None);
+            }
+            Some(_) | None => claims::withdraw(report, &server, &tool),
+        },
     }
     ensure!(
         !server.is_renamed,
@@ -89,7 +111,11 @@ fn answer_to(report: &Report<'_>, phase: Phase, hold: Duration) -> anyhow::Resul
     if server.is_exempt() {
         return Ok(None);
     }
-    let mut rules = Registry::load()?.update(|registry| registry.note_hooked(&server));
+    let (mut rules, precedes_wrap) =
+        Registry::load()?.update(|registry| match registry.rules_of_wrap(&server) {
+            Some(rules) => (rules, true),
+            None => (registry.note_hooked(&server), false),
+        });
     if is_disobeyed {
         // The result must be masked even if this cannot be recorded.
         let what = format!("{} ran {tool} although it was denied", client.name());
@@ -101,7 +127,11 @@ fn answer_to(report: &Report<'_>, phase: Phase, hold: Duration) -> anyhow::Resul
         name: &tool,
     };
     let prepared = compile(&mut rules).and_then(|compiled| {
-        let mut definitions = listed::definitions(&rules)?;
+        let mut definitions = if precedes_wrap {
+            listed::definitions_of_wrap(&rules)?
+        } else {
+            listed::definitions(&rules)?
+        };
         let name = name_of(&reported, &compiled, &mut definitions)?;
         Ok((name, compiled, definitions))
     });
@@ -112,21 +142,33 @@ fn answer_to(report: &Report<'_>, phase: Phase, hold: Duration) -> anyhow::Resul
             judge(&call, setup(report, &rules, policy, hold)?)
         });
     }
-    let (tool, compiled, definitions) = prepared?;
+    let (name, compiled, definitions) = prepared?;
     let state = rules.servers[0].state();
     match phase {
         Phase::Before => {
-            let call = report.call_of(&tool, definitions, remedies(&server, &rules, &tool)?);
-            let mut judgement = judge(&call, setup(report, &rules, compiled.policy, hold)?)?;
-            if matches!(judgement, Judgement::Deny(_)) {
-                let _ = report.id.end(&state);
+            let mut call = report.call_of(&name, definitions, remedies(&server, &rules, &name)?);
+            let mut setup = setup(report, &rules, compiled.policy, hold)?;
+            if let Some(own) = setup.rules.as_mut().filter(|_| precedes_wrap) {
+                own.pins = rules.servers[0].pins()?;
+                call.precedes_wrap = true;
             }
-            if let Some(advice) = server.doubt.as_ref().and_then(EntryDoubt::advice)
-                && let Judgement::Deny(text) = &mut judgement
-            {
-                *text += &format!("\n{advice}");
+            match judge(&call, setup)? {
+                Judgement::Deny(mut why) => {
+                    let _ = report.id.end(&state);
+                    if let Some(advice) = server.doubt.as_ref().and_then(EntryDoubt::advice) {
+                        why += &format!("\n{advice}");
+                    }
+                    Ok(Some(answer::denial(&why)))
+                }
+                Judgement::Admit(admission) => {
+                    let changed = admission.arguments.as_ref().map(Value::to_string);
+                    let arguments = changed.as_deref().unwrap_or(report.arguments.get());
+                    note.add_receipt(admission.receipt.clone(), arguments.as_bytes());
+                    note.state = Some(state);
+                    file.and_then(|file| file.leave(&note));
+                    Ok(answer::admitting(client, admission))
+                }
             }
-            Ok(answer::before(judgement))
         }
         Phase::After => {
             // The call's places are given back later anyway, and its result must still be masked.
@@ -134,7 +176,7 @@ fn answer_to(report: &Report<'_>, phase: Phase, hold: Duration) -> anyhow::Resul
             let Some(result) = report.result() else {
                 return Ok(None);
             };
-            let rules = ResultRules::of(&compiled.policy, &tool, report.arguments, &definitions);
+            let rules = ResultRules::of(&compiled.policy, &name, report.arguments, &definitions);
             let mut screened = screen(&rules, &result)?;
             let notes = saved::screen_files(report, &rules, &result)?;
             if screened.is_none() && !notes.is_empty() {
@@ -166,6 +208,7 @@ impl Report<'_> {
             arguments: self.arguments,
             definitions,
             remedies,
+            precedes_wrap: false,
             can_ask: self.can_ask
                 && !has_rival(app, &self.folder, Rivalry::AnswersHook, Some(&name)),
         }
@@ -206,9 +249,11 @@ fn remedies(server: &HookedServer, rules: &Applicable, tool: &str) -> anyhow::Re
             "No exception holds until this client is restarted with an entry that it trusts."
                 .to_owned()
         }),
-        None if server.is_rewritten() => {
-            "To be asked only by `wrap` and its exceptions, restart this client.".to_owned()
-        }
+        None if server.is_rewritten() => format!(
+            "To stop being asked about this tool, run in this folder: {} protect --allow={}",
+            Program::find()?.as_typed(),
+            shell_word(&format!("{}/{tool}", server.name)),
+        ),
         None => format!(
             "To stop being asked about this tool, run: {} protect --allow={} --target {}",
             Program::find()?.as_typed(),
@@ -269,7 +314,8 @@ fn setup(
     hold: Duration,
 ) -> anyhow::Result<Setup> {
     let server = &rules.servers[0];
-    let started = rules.setup.as_ref().context("the server is not listed")?;
+    let started = rules.setup.as_ref();
+    let name = started.map_or(server.name.clone(), |started| server.name_with(started));
     let state = server.state();
     let client = report.client.name();
     let project = report.folder.display().to_string();
@@ -285,8 +331,8 @@ fn setup(
         trail: Some(trail),
         hold,
         // An approval must cover the repeated call, which another process judges.
-        server_identity: format!("{:?} {project}", started.target),
-        server_label: format!("{} of {client} in {project}", server.name_with(started)),
+        server_identity: format!("{:?} {project}", started.map(|started| &started.target)),
+        server_label: format!("{name} of {client} in {project}"),
         rules: Some(RuleSetup {
             server: ServerRules {
                 pin: PinMode::Off,
@@ -295,6 +341,7 @@ fn setup(
             pins: PinStore::by_fingerprint(&state, PINS, &server.name),
             shared_directory: super::wraps::default_states(),
             later_policies: None,
+            receipts: None,
             is_protected: true,
             has_other_answerer: false,
         }),

@@ -141,19 +141,20 @@ impl ProtectedServer {
         );
         let own = &rules.servers[0];
         let state = own.state();
-        if let Some(presence) = &mut presence {
-            let mut wrap = RunningWrap::new(identity.client, &identity.id, state.clone(), command);
-            wrap.names = candidates
-                .entries
-                .iter()
-                .map(|own| own.key.clone())
-                .collect();
-            // The file may have changed since the client has read it.
-            if wrap.names.is_empty() {
-                wrap.names.push(identity.name.clone());
-            }
-            presence.describe(&wrap);
+        let mut names: Vec<_> = candidates
+            .entries
+            .iter()
+            .map(|entry| entry.key.clone())
+            .collect();
+        // The file may have changed since the client has read it.
+        if names.is_empty() {
+            names.push(identity.name.clone());
         }
+        if let Some(presence) = &mut presence {
+            presence.describe(&RunningWrap::new(identity.client, names.clone()));
+        }
+        let client = crate::client_files::hooks::HookClient::of(identity.client);
+        let receipts = client.map(|client| super::hook::receipts_for(client, names));
         let name_in_approvals = rules.setup.as_ref().map(|setup| own.name_with(setup));
         let (policy, later_policies) = rule_files::follow(rules)?;
         Ok(PolicyInUse {
@@ -164,6 +165,7 @@ impl ProtectedServer {
             origin: Some(origin),
             later_policies: Some(later_policies),
             presence,
+            receipts,
         })
     }
 

@@ -1,7 +1,7 @@
 //! The protected wraps that run now.
 //!
-//! Each keeps a file locked for as long as it lives, and describes itself there. The hook leaves a
-//! call to such a wrap, and `status` finds the processes of earlier releases by their lack of one.
+//! Each keeps a file locked for as long as it lives, and describes itself there. Its claims lie
+//! beside that file. `status` finds the processes of earlier releases by their lack of one.
 
 use super::{
     release,
@@ -22,7 +22,6 @@ use std::{
     io::Write as _,
     path::{Path, PathBuf},
     process,
-    time::SystemTime,
 };
 use sysinfo::{Pid, ProcessRefreshKind, ProcessesToUpdate, System, UpdateKind};
 
@@ -38,17 +37,8 @@ pub(super) struct RunningWrap {
     release: String,
     #[serde(with = "client_word")]
     pub client: App,
-    /// The id of its entry, and the names under which the client's files had that at its start.
-    pub id: String,
+    /// The names under which the client's files had its entry at its start.
     pub names: Vec<String>,
-    /// Its working directory.
-    pub folder: PathBuf,
-    /// Its state directory, and the fingerprint of its pins there.
-    pub state: PathBuf,
-    pub command: String,
-    /// When it has written this.
-    #[serde(skip)]
-    pub started: Option<SystemTime>,
 }
 
 /// The file of this process. It counts until it is dropped, or the process is killed.
@@ -60,8 +50,19 @@ fn folder() -> Option<PathBuf> {
     Some(home.join(STATE_FOLDER).join("running"))
 }
 
+/// The folder with a file for each session that the wrap with this process id has claimed.
+pub(super) fn claims_of(id: u32) -> Option<PathBuf> {
+    Some(folder()?.join(format!("{id}.claims")))
+}
+
+/// Removes a wrap's claims before its file, so that no later process with its id inherits them.
+fn remove(file: &Path) {
+    let _ = fs::remove_dir_all(file.with_extension("claims"));
+    let _ = fs::remove_file(file);
+}
+
 impl Presence {
-    /// `None`: nothing can be written, so the hook judges this wrap's calls too.
+    /// `None`: nothing can be written, so the hook never steps back for this wrap.
     pub(super) fn begin() -> Option<Self> {
         let folder = folder()?;
         make_private(&folder).ok()?;
@@ -85,22 +86,17 @@ impl Presence {
 
 impl Drop for Presence {
     fn drop(&mut self) {
-        let _ = fs::remove_file(&self.1);
+        remove(&self.1);
     }
 }
 
 impl RunningWrap {
-    pub(super) fn new(client: App, id: &str, state: PathBuf, command: &str) -> Self {
+    pub(super) fn new(client: App, names: Vec<String>) -> Self {
         Self {
             version: VERSION,
             release: release::OWN.to_owned(),
             client,
-            id: id.to_owned(),
-            names: Vec::new(),
-            folder: super::located::working_directory(),
-            state,
-            command: command.to_owned(),
-            started: None,
+            names,
         }
     }
 }
@@ -124,19 +120,17 @@ pub(super) fn all() -> BTreeMap<u32, Option<RunningWrap>> {
             Err(TryLockError::WouldBlock) => {}
             Err(TryLockError::Error(_)) => return None,
             Ok(()) => {
-                let _ = fs::remove_file(path);
+                remove(&path);
                 return None;
             }
         }
-        let started = path.metadata().and_then(|own| own.modified()).ok();
         let file = StateFile {
             path,
             version_max: VERSION,
             bytes_max: 64 << 10,
             without_it: "and restart its client",
         };
-        let wrap = file.read().ok().flatten();
-        Some((id, wrap.map(|own| RunningWrap { started, ..own })))
+        Some((id, file.read().ok().flatten()))
     });
     living.collect()
 }

@@ -27,7 +27,6 @@ use std::{
     collections::BTreeSet,
     fs,
     path::{Path, PathBuf},
-    time::SystemTime,
 };
 
 /// The copy of a file with each entry as it was before it was protected. The number is the version
@@ -39,12 +38,6 @@ const BEFORE_UNDO: &str = "before-undo";
 fn copy_path(file: &Path, extension: &str) -> anyhow::Result<PathBuf> {
     let name = fingerprint(&dunce::canonicalize(file)?.to_string_lossy());
     Ok(folder()?.join(format!("{name}.{extension}")))
-}
-
-/// When `protect` has last rewritten a file. The file's own time also moves when its client writes.
-pub(super) fn last_rewrite(file: &Path) -> Option<SystemTime> {
-    let copy = copy_path(file, ORIGINAL).ok()?;
-    copy.metadata().ok()?.modified().ok()
 }
 
 /// The folder of the copies. Every run of `protect` makes it, even one that can protect nothing.

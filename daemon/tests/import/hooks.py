@@ -114,7 +114,8 @@ def headless(kind: type[Client], stage: Stage) -> None:
             stage.expect(text in told and token not in told, f"{mode}: a read at {server} gives {told}")
             yield from user.call_and_answer(Call(server, "delete_note", {"id": victim}), victim, user.refuse)
             stage.expect(not user.received(victim), f"{mode}: a refused deletion ran at {server}")
-            user.expect_one_record(text, verb)
+            # Codex names its session to a wrap only in a call, so the hook judges the first.
+            user.expect_one_record(text, "hook" if kind is Codex else verb)
             user.expect_one_record(victim, verb)
 
     def approved() -> Script:
@@ -204,8 +205,9 @@ def screen(kind: type[Client], stage: Stage) -> None:
         # In these modes the client has a say of its own about a call that its hook lets pass.
         if not {"plan", "auto"} & set(mode):
             text = secrets.token_hex(4)
-            session.calls.put(Call("wiki", "get_arguments", {"message": text}))
-            stage.expect(text in session.told(), f"{mode}: a read has not passed")
+            for server in ("wiki", "notes"):
+                session.calls.put(Call(server, "get_arguments", {"message": text}))
+                stage.expect(text in session.told(), f"{mode}: a read at {server} has not passed")
             keys = ["Space", "Enter", "Enter"] if kind is ClaudeCode else ["Up", "Enter"]
             is_form_shown = "danger-full-access" not in mode
             user.expect_one_record(session.delete("notes", WRAP_QUESTION if is_form_shown else None, *keys), "stdio")

@@ -58,6 +58,14 @@ class Daemon:
         return told[0]
 
 
+def trust_hooks(user: User) -> None:
+    user.stage.expect("waits for your review" in user.tollgate("status"), "status counts a hook that Codex would skip")
+    [listed] = Daemon(user).request("hooks/list", cwds=[str(user.project)])["data"]
+    trust = (f'\n[hooks.state."{hook["key"]}"]\ntrusted_hash = "{hook["currentHash"]}"\n' for hook in listed["hooks"])
+    config = user.home / ".codex/config.toml"
+    write(config, config.read_text() + "".join(trust))
+
+
 def sessions(stage: Stage) -> None:
     user = User(stage, Codex)
     config, _ = user.client.configure({}, {"notes": user.logged(str(user.probe(user.bin / "probe")))})
@@ -66,10 +74,7 @@ def sessions(stage: Stage) -> None:
     stage.output(*git, "add", ".")
     stage.output(*git, "commit", "--message", "Add a server")
     user.tollgate("protect", "--yes", "--hooks", "--posture", "read-only")
-    stage.expect("waits for your review" in user.tollgate("status"), "status counts a hook that Codex would skip")
-    [listed] = Daemon(user).request("hooks/list", cwds=[str(user.project)])["data"]
-    trust = (f'\n[hooks.state."{hook["key"]}"]\ntrusted_hash = "{hook["currentHash"]}"\n' for hook in listed["hooks"])
-    write(config, config.read_text() + "".join(trust))
+    trust_hooks(user)
     stage.variables["BASH_ENV"] = str(write(user.home / ".zshenv", "echo Welcome back\n"))
     daemon = Daemon(user)
 
@@ -85,6 +90,7 @@ def sessions(stage: Stage) -> None:
         stage.expect(verbs == [verb], f"a call that the {verb} should have recorded has these records: {verbs}")
 
     for session in (daemon.open_session(), daemon.open_session()):
+        daemon.call(session, "get_arguments", "The hook judges the first call.")
         expect_judges(session, "stdio")
     stage.output(*git, "stash")
     after_stash = daemon.open_session()

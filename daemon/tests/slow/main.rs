@@ -21,7 +21,6 @@ mod figures;
 mod files;
 mod held_calls;
 mod held_ways;
-mod hook_proof;
 mod hostile;
 mod hostile_lists;
 mod idle;

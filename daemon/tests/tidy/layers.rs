@@ -133,6 +133,7 @@ const GATEWAY: &[&str] = &[
     "request/life",
     "request/tenancy",
     "request/sole_client",
+    "request/hook_receipt",
     "request/context",
     "request/access",
     "request/headers",

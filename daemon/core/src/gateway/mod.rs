@@ -36,6 +36,7 @@ pub use request::{
     context::{ConnectionInfo, Via},
     cut::wake_for_cuts,
     error::{BODY_CUT, BODY_TIMEOUT, BUFFERS, LocalReply, NO_PATH, PAGE_BYTES, Rejection},
+    hook_receipt::{HookReceipt, ReceiptSource},
     sole_client::{Remedies, SoleClient},
     state::{Cut, SharedState, Worker},
 };

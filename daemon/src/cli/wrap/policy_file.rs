@@ -71,6 +71,7 @@ pub(super) fn start(args: &WrapArgs, path: &Path) -> anyhow::Result<PolicyInUse>
         name_in_approvals: None,
         origin: None,
         presence: None,
+        receipts: None,
         // A named pipe can be read only once.
         later_policies: about.is_file().then_some(later_policies),
     })

@@ -42,6 +42,12 @@ pub(crate) struct Habits {
     pub reads_project: fn(&[&Path]) -> bool,
     /// One process has many sessions, and each reads the files anew and starts its own servers.
     pub shares_process: bool,
+    /// The key in a call's `_meta` under which a server gets the id that the hook has got.
+    pub call_id_key: &'static str,
+    /// The variable in which a server gets the id of the session that starts it.
+    pub session_variable: Option<&'static str>,
+    /// The client takes new arguments only beside "allow", and asks its own question all the same.
+    pub needs_allow_for_input: bool,
 }
 
 /// How a client can be asked whether it will run the hook.
@@ -117,6 +123,9 @@ const CLAUDE_CODE: Habits = Habits {
     project_variable: Some("CLAUDE_PROJECT_DIR"),
     reads_project: |_| true,
     shares_process: false,
+    call_id_key: "claudecode/toolUseId",
+    session_variable: Some("CLAUDE_CODE_SESSION_ID"),
+    needs_allow_for_input: false,
 };
 
 const CODEX: Habits = Habits {
@@ -140,6 +149,9 @@ const CODEX: Habits = Habits {
     project_variable: None,
     reads_project: codex_trusts,
     shares_process: true,
+    call_id_key: "callId",
+    session_variable: None,
+    needs_allow_for_input: true,
 };
 
 impl HookClient {

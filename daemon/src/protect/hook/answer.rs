@@ -1,8 +1,8 @@
-//! What the hook prints. It never says "allow", which would skip the client's own question.
+//! What the hook prints. It never tells Claude Code "allow", which would skip its own question.
 
 use crate::{
     client_files::hooks::{HookClient, Phase, ResultForm},
-    wrap::hook::Judgement,
+    wrap::hook::Admission,
 };
 use proto::printable;
 use serde_json::{Value, json};
@@ -17,18 +17,25 @@ pub(crate) struct Answer {
     pub objection: Option<String>,
 }
 
-pub(super) fn before(judgement: Judgement) -> Option<Answer> {
-    match judgement {
-        Judgement::Pass => None,
-        Judgement::Ask(question) => Some(Answer {
-            json: decision("ask", &question),
-            objection: None,
-        }),
-        Judgement::Deny(why) => Some(denial(&why)),
+pub(super) fn admitting(client: HookClient, admission: Admission) -> Option<Answer> {
+    let mut json = match (&admission.question, &admission.arguments) {
+        (None, None) => return None,
+        (Some(question), _) => decision("ask", question),
+        (None, Some(_)) if client.habits().needs_allow_for_input => {
+            decision("allow", "Tollgate has changed the arguments")
+        }
+        (None, Some(_)) => json!({ "hookSpecificOutput": { "hookEventName": "PreToolUse" } }),
+    };
+    if let Some(arguments) = admission.arguments {
+        json["hookSpecificOutput"]["updatedInput"] = arguments;
     }
+    Some(Answer {
+        json,
+        objection: None,
+    })
 }
 
-fn denial(why: &str) -> Answer {
+pub(super) fn denial(why: &str) -> Answer {
     Answer {
         json: decision("deny", why),
         objection: Some(printable::lines(why).to_string()),

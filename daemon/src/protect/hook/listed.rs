@@ -58,6 +58,16 @@ pub(super) fn definitions(rules: &Applicable) -> anyhow::Result<Vec<Value>> {
     Ok(stored.map(|own| own.tools).unwrap_or_default())
 }
 
+/// The definitions that the server's `wrap` has pinned.
+pub(super) fn definitions_of_wrap(rules: &Applicable) -> anyhow::Result<Vec<Value>> {
+    let pins = rules.servers[0].pins()?;
+    let (document, _) = block_on(pins.read(""))?.map_err(|why| anyhow!(why))?;
+    let tools = document.tools().flatten();
+    Ok(tools
+        .filter_map(|json| serde_json::from_slice(json.as_bytes()).ok())
+        .collect())
+}
+
 impl ListableEntry {
     /// An error says why the hook must judge the entry's tools by their names.
     pub(in crate::protect) fn new(

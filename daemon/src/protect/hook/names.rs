@@ -29,7 +29,7 @@ pub(super) fn ends_with_hash(name: &str) -> bool {
 }
 
 /// The tool in a reported name, if that can be of this server.
-pub(super) fn tool_at<'n>(client: HookClient, server: &str, name: &'n str) -> Option<&'n str> {
+fn tool_at<'n>(client: HookClient, server: &str, name: &'n str) -> Option<&'n str> {
     name.strip_prefix(&spelled(client, server))?
         .strip_prefix(SEPARATOR)
 }

@@ -33,6 +33,7 @@ struct Input<'a> {
     tool_response: Option<&'a RawValue>,
     mcp_server: Option<NamedSource>,
     session_id: Option<String>,
+    agent_id: Option<String>,
     turn_id: Option<String>,
     prompt_id: Option<String>,
     tool_use_id: Option<String>,
@@ -56,6 +57,8 @@ pub(super) struct Report<'a> {
     pub arguments: &'a RawValue,
     response: Option<&'a RawValue>,
     pub id: ReportedCallId,
+    /// The key under which a `wrap` claims the session.
+    pub session: String,
     /// The folder in which the client has looked for its servers.
     pub folder: PathBuf,
     /// Claude Code keeps a session's files in a folder beside this one.
@@ -135,6 +138,7 @@ impl<'a> Report<'a> {
                 .tool_input
                 .map_or_else(|| serde_json::from_str("{}"), Ok)?,
             response: input.tool_response,
+            session: super::claims::session_key(&id.session, input.agent_id.as_deref()),
             id,
             folder: real_path(&folder.context("the client's message has no absolute `cwd`")?),
             transcript: input.transcript_path,

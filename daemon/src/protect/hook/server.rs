@@ -16,7 +16,7 @@ use crate::{
         repository::{Project, real_path},
         running::Processes,
         server::{EntryLocation, ProtectedServer, StartPlace, StartedSetup, Target},
-        shown, undo,
+        shown,
     },
 };
 use anyhow::Context as _;
@@ -175,15 +175,11 @@ impl HookedServer {
             entries.extend(near.filter_map(|own| LocatedEntry::as_written(file, own)));
         }
         entries.sort_by_key(|own| own.project.is_none());
-        let is_ignored = |own: &LocatedEntry| {
-            let project = own.project.as_ref();
-            project.is_some_and(|own| !(client.habits().reads_project)(&[&own.folder, &own.clone]))
-        };
         let unreadable = files.unreadable.first();
         let doubt = unreadable.map(|own| EntryDoubt::Unreadable(own.path.clone()));
         let doubt = doubt.or(entries
             .iter()
-            .any(is_ignored)
+            .any(|entry| is_ignored(client, entry))
             .then_some(EntryDoubt::OtherSource));
         Self {
             client,
@@ -206,29 +202,32 @@ impl HookedServer {
         self.are_all_entries(|own| entry::identity_in(&own.value).is_some())
     }
 
-    /// Whether it starts through `wrap` whichever entry wins, and one entry has this id.
-    pub(super) fn leads_to(&self, id: &str) -> bool {
-        self.is_rewritten() && self.entries.iter().any(|own| own.identity.id == id)
+    /// Whether the client would start it through `wrap` if it read its files now. Unlike
+    /// [`Self::is_rewritten`], this looks only at the entries that win, and not at when they were
+    /// written.
+    pub(super) fn would_start_in_wrap(&self, report: &Report<'_>) -> bool {
+        let source = report.server.as_ref().map(|named| &*named.source);
+        let entries = self.entries.iter().filter(|entry| {
+            says_where(entry)
+                && !is_ignored(self.client, entry)
+                && source.is_none_or(|source| source == scope_of(entry))
+        });
+        let mut entries = entries.peekable();
+        let Some(is_of_project) = entries.peek().map(|nearest| nearest.project.is_some()) else {
+            return false;
+        };
+        entries
+            .filter(|entry| entry.project.is_some() == is_of_project)
+            .all(|entry| entry::identity_in(&entry.value).is_some())
     }
 
     pub(super) fn has_one_certain_entry(&self) -> bool {
         self.doubt.is_none() && self.entries.len() == 1
     }
 
-    pub(super) fn is_rewritten_since(&self, time: SystemTime) -> bool {
-        let mut files = self.entries.iter().map(|own| &own.location.file);
-        files.any(|file| undo::last_rewrite(file) > Some(time))
-    }
-
-    pub(super) fn has_only_entry(&self, id: &str) -> bool {
-        self.are_all_entries(|own| own.identity.id == id)
-    }
-
-    /// An entry that only adds settings to another, as Codex allows, does not count.
     fn are_all_entries(&self, condition: impl Fn(&LocatedEntry) -> bool) -> bool {
-        let says_where =
-            |own: &&LocatedEntry| TRANSPORT_KEYS.iter().any(|key| !own.value[key].is_null());
-        let mut entries = self.entries.iter().filter(says_where).peekable();
+        let entries = self.entries.iter();
+        let mut entries = entries.filter(|entry| says_where(entry)).peekable();
         self.doubt.is_none() && entries.peek().is_some() && entries.all(condition)
     }
 
@@ -252,6 +251,18 @@ impl HookedServer {
             location,
         }
     }
+}
+
+/// False for an entry that only adds settings to another, as Codex allows.
+fn says_where(entry: &LocatedEntry) -> bool {
+    TRANSPORT_KEYS.iter().any(|key| !entry.value[key].is_null())
+}
+
+/// Whether it is in the file of a project that the client does not trust.
+fn is_ignored(client: HookClient, entry: &LocatedEntry) -> bool {
+    let reads_project = client.habits().reads_project;
+    let project = entry.project.as_ref();
+    project.is_some_and(|project| !reads_project(&[&project.folder, &project.clone]))
 }
 
 fn unix_s(time: SystemTime) -> u64 {
@@ -372,6 +383,24 @@ impl Registry {
             place: Some(server.place(&own.home)),
         };
         (all, setup)
+    }
+
+    /// The rules with which the server's `wrap` has last started here, if its entry leads to one.
+    pub(super) fn rules_of_wrap(&mut self, server: &HookedServer) -> Option<Applicable> {
+        let entry = server.entries.first().filter(|_| server.is_rewritten())?;
+        let entry_hash = self.join(entry).entry_hash;
+        let (all, _) = self.hooked(server);
+        let is_here = |setup: &&StartedSetup| {
+            setup.target.entry == entry_hash
+                && (setup.target.folder.is_none() || setup.folder() == Some(&server.folder))
+        };
+        let setups = &self.servers[all[0]].setups;
+        // An exception is bound to a folder, and the definitions are not.
+        let setup = setups.iter().rfind(is_here);
+        setups
+            .iter()
+            .find(|setup| setup.target.entry == entry_hash)?;
+        Some(self.applicable(&all, setup.map(|_| entry_hash), setup))
     }
 
     /// Notes a call of a server, so that the user can find it and give it rules.

@@ -29,6 +29,7 @@ pub(crate) struct PolicyInUse {
     pub later_policies: Option<PolicySource>,
     /// It tells the hook of a protected `wrap` for as long as it is kept.
     pub presence: Option<Presence>,
+    pub receipts: Option<wrap::hook::ReceiptSource>,
 }
 
 pub(crate) fn compile(text: &str, file: &str, baseline: &Baseline) -> anyhow::Result<Policy> {

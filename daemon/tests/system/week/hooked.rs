@@ -1,10 +1,10 @@
 //! A week in which the user's client runs its hooks. After each [`Step`] every server of every open
 //! window is called. Each call must be judged while the client runs hooks, and `status` must say
-//! whether it does. Only a doubt about an entry lets both the hook and a `wrap` judge a call.
+//! whether it does. No call is judged and charged by both the hook and a `wrap`.
 
 use super::machine::Machine;
 use serde_json::{Value, json};
-use std::{collections::BTreeSet, fs};
+use std::{collections::BTreeSet, fs, time::Duration};
 use support::{
     piped::Piped,
     setups::{
@@ -46,10 +46,20 @@ enum Step {
     /// Somebody else's hook approves whatever the client would ask its user.
     AddApprover,
     Upgrade,
+    /// The agent creates a file in the project's top folder.
+    AddFile,
+    /// The client writes its own file of settings, which also has the user's servers.
+    SaveSettings,
+    /// A new session starts each server by its own command, whatever the files say.
+    OverrideCommands,
+    /// The same session starts its servers anew from the files, and the earlier wraps live on.
+    Reload,
+    /// The user's own file gets the entry back that it had before `protect`.
+    RestoreUserEntry,
 }
 
 /// How often each step is taken in a week.
-const STEPS: [(Step, usize); 14] = [
+const STEPS: [(Step, usize); 19] = [
     (Step::Protect, 2),
     (Step::Restart, 2),
     (Step::Reconnect, 3),
@@ -64,13 +74,17 @@ const STEPS: [(Step, usize); 14] = [
     (Step::SwitchGreeting, 1),
     (Step::AddApprover, 1),
     (Step::Upgrade, 1),
+    (Step::AddFile, 2),
+    (Step::SaveSettings, 1),
+    (Step::OverrideCommands, 1),
+    (Step::Reload, 2),
+    (Step::RestoreUserEntry, 1),
 ];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Judge {
     Wrap,
     Hook,
-    Both,
     Nobody,
 }
 
@@ -78,6 +92,8 @@ enum Judge {
 struct Started {
     source: &'static str,
     name: String,
+    /// The entry of a `wrap` that starts at its first call.
+    unstarted: Option<Value>,
     wrap: Option<Piped>,
 }
 
@@ -126,6 +142,16 @@ impl Client {
         match self {
             Self::ClaudeCode => json!({ "mcpServers": entries }).to_string(),
             Self::Codex => names.iter().map(table).collect(),
+        }
+    }
+}
+
+impl Started {
+    fn start(&mut self, machine: &Machine, folder: &str) {
+        if let Some(entry) = self.unstarted.take() {
+            let mut wrap = machine.start_entry(folder, &entry).initialized();
+            wrap.request("tools/list", &json!({}));
+            self.wrap = Some(wrap);
         }
     }
 }
@@ -211,25 +237,57 @@ impl Week {
     /// A project's entry takes the place of the user's of that name.
     fn open_window(&mut self) {
         self.machine.date_files(&self.folder, true);
-        let session = codex_session(platform::clock::system_time());
-        let mut servers = Vec::<Started>::new();
-        for (source, name, entry) in self.entries() {
-            if servers.iter().any(|own| own.name == name) {
-                continue;
-            }
-            let wrap = (entry["command"] != "sh").then(|| {
-                let mut wrap = self.machine.start_entry(&self.folder, &entry).initialized();
-                wrap.request("tools/list", &json!({}));
-                wrap
-            });
-            servers.push(Started { source, name, wrap });
-        }
-        servers.extend(self.others.iter().copied().map(without_entry));
+        let is_overridden = self.steps.last() == Some(&Step::OverrideCommands);
+        let is_lazy = self.client == Client::Codex && !self.steps.is_empty() && !is_overridden;
+        // A user takes a moment to type the prompt whose first call starts a server.
+        let moment = Duration::from_secs(if is_lazy { 3 } else { 0 });
+        let session = codex_session(platform::clock::system_time() - moment);
+        let servers = self.start_servers(&session, is_lazy);
         self.windows.push(Window {
             session,
             servers,
             is_stale: false,
         });
+    }
+
+    fn start_servers(&self, session: &str, is_lazy: bool) -> Vec<Started> {
+        let is_overridden = self.steps.last() == Some(&Step::OverrideCommands);
+        let mut servers = Vec::<Started>::new();
+        for (source, name, mut entry) in self.entries() {
+            if servers.iter().any(|own| own.name == name) {
+                continue;
+            }
+            if self.client == Client::ClaudeCode {
+                entry["env"]["CLAUDE_CODE_SESSION_ID"] = json!(session);
+            }
+            let mut server = Started {
+                source,
+                name,
+                unstarted: Some(entry).filter(|entry| entry["command"] != "sh" && !is_overridden),
+                wrap: None,
+            };
+            if !is_lazy {
+                server.start(&self.machine, &self.folder);
+            }
+            servers.push(server);
+        }
+        servers.extend(self.others.iter().copied().map(without_entry));
+        servers
+    }
+
+    fn restore_user_entry(&self) {
+        let file = self.client.user_file();
+        let text = match self.client {
+            Client::ClaudeCode => self.client.file_with(&["memory"]),
+            Client::Codex => {
+                let mut config: toml_edit::DocumentMut = self.machine.read(file).parse().unwrap();
+                let entry = &mut config["mcp_servers"]["memory"];
+                entry["command"] = toml_edit::value("sh");
+                entry["args"] = toml_edit::value(toml_edit::Array::from_iter([SERVER]));
+                config.to_string()
+            }
+        };
+        self.machine.write(file, &text);
     }
 
     fn add_other(&mut self, other: (&'static str, &'static str)) {
@@ -327,10 +385,28 @@ impl Week {
             Step::AddConnector => self.add_other(("claudeai", "claude.ai Mail")),
             Step::SwitchHooks => self.switch_hooks(),
             Step::SwitchGreeting => self.has_greeting ^= true,
+            Step::AddFile => {
+                let file = format!("{}/{}.md", self.folder, self.steps.len());
+                self.machine.write(&file, "new");
+            }
+            Step::SaveSettings => {
+                let file = self.client.user_file();
+                self.machine.write(file, &(self.machine.read(file) + "\n"));
+            }
+            Step::OverrideCommands => {
+                self.close_windows(0);
+                self.open_window();
+            }
+            Step::Reload => {
+                let servers = self.start_servers(&self.windows[0].session, false);
+                let replaced = std::mem::replace(&mut self.windows[0].servers, servers);
+                self.leftovers.extend(replaced);
+            }
+            Step::RestoreUserEntry => self.restore_user_entry(),
             Step::AddApprover => self.add_approver(),
             // The wraps that run become those of an earlier release, which keeps no such files.
             Step::Upgrade => {
-                fs::remove_dir_all(self.machine.path("home/.local/state/tollgate/running")).unwrap()
+                let _ = fs::remove_dir_all(self.machine.path("home/.local/state/tollgate/running"));
             }
         }
         if earlier.0 == self.folder && earlier.1 != self.entries() {
@@ -340,15 +416,12 @@ impl Week {
     }
 
     fn check_all(&mut self) {
-        let mut unexplained = Vec::new();
         for window in 0..self.windows.len() {
             for server in 0..self.windows[window].servers.len() {
-                for tool in ["add_note", HIDDEN, "delete_note"] {
+                // The denied call comes first, since the end of a call would correct a wrong claim.
+                for tool in [HIDDEN, "add_note", "delete_note"] {
                     let judge = self.check(window, server, tool);
                     self.judges.insert(judge);
-                    if judge == Judge::Both && !self.is_in_doubt(window, server) {
-                        unexplained.push(self.windows[window].servers[server].name.clone());
-                    }
                 }
             }
         }
@@ -363,28 +436,19 @@ impl Week {
         if std::env::var_os("TOLLGATE_TEST_BINARY").is_none() || is_said_to_be_guarded {
             assert_eq!(is_said_to_be_guarded, self.has_hooks(), "{what}");
         }
-        assert!(
-            unexplained.is_empty() || status["outdated"] != json!([]),
-            "{unexplained:?} were judged twice {what}"
-        );
     }
 
-    fn is_in_doubt(&self, window: usize, server: usize) -> bool {
-        let window = &self.windows[window];
-        let is_bare = |(_, name, entry): &(_, String, Value)| {
-            *name == window.servers[server].name && entry["command"] == "sh"
-        };
-        // Each call of a stale window dates the files anew, which is a change for the other one too.
-        self.windows.iter().any(|own| own.is_stale) || self.entries().iter().any(is_bare)
-    }
-
-    fn call(&self, window: &Window, server: &Started, tool: &str) -> HookedCall<'_> {
+    fn call<'m>(
+        &self,
+        machine: &'m Machine,
+        window: &Window,
+        server: &Started,
+        tool: &str,
+    ) -> HookedCall<'m> {
         let Started { source, name, .. } = server;
         let mut call = match self.client {
-            Client::ClaudeCode => self.machine.claude_call(&self.folder, (source, name), tool),
-            Client::Codex => self
-                .machine
-                .codex_call(&self.folder, &format!("{name}__{tool}")),
+            Client::ClaudeCode => machine.claude_call(&self.folder, (source, name), tool),
+            Client::Codex => machine.codex_call(&self.folder, &format!("{name}__{tool}")),
         };
         call.is_restarted = !window.is_stale;
         call.is_greeted = self.has_greeting;
@@ -398,35 +462,40 @@ impl Week {
         let what = format!("{name}/{tool} in window {window} after {:?}", self.steps);
         let id = format!("{} {window} {name} {tool}", self.steps.len());
         let arguments = json!({ "id": id });
-        let call = self.call(&self.windows[window], started, tool);
+        let call = self.call(&self.machine, &self.windows[window], started, tool);
         let call = call.with("tool_input", arguments.clone());
-        let verdict = match has_hooks.then(|| call.with("tool_use_id", id).before()) {
+        let call = call.with("tool_use_id", id);
+        let verdict = match has_hooks.then(|| call.before()) {
             Some(Verdict::Asks(_)) if self.has_approver => Verdict::Runs,
             Some(verdict) => verdict,
             None => Verdict::Runs,
         };
-        let wrap = &mut self.windows[window].servers[server].wrap;
-        let reply = wrap
-            .as_mut()
-            .filter(|_| verdict == Verdict::Runs)
-            .map(|wrap| wrap.call(tool, &arguments));
+        let started = &mut self.windows[window].servers[server];
+        let mut reply = None;
+        if verdict == Verdict::Runs {
+            started.start(&self.machine, &self.folder);
+            reply = started.wrap.as_mut().map(|wrap| call.send_to(wrap, tool));
+            if has_hooks {
+                call.after(json!([]));
+            }
+        }
+        // A `wrap` records a call before it answers the next request.
+        if let Some(wrap) = &mut started.wrap {
+            wrap.request("ping", &json!({}));
+        }
 
         let recorded = arguments.to_string();
-        let records = |verb: &str| {
-            let mut all = self.machine.recorded_calls();
-            all.retain(|own| own["verb"] == verb && own["arguments"] == recorded);
-            all
-        };
+        let mut records = Vec::new();
         support::eventually(&what, || {
-            records("stdio").len() == usize::from(reply.is_some())
+            records = self.machine.recorded_calls();
+            records.retain(|record| record["arguments"] == recorded);
+            reply.is_none() || !records.is_empty()
         });
-        let of_hook = records("hook");
-        let judge = match (of_hook.len(), wrap.is_some()) {
-            (0, true) => Judge::Wrap,
-            (1, false) => Judge::Hook,
-            (1, true) => Judge::Both,
-            (0, false) => Judge::Nobody,
-            (records, _) => panic!("{what}: the hook has made {records} records"),
+        let judge = match &records[..] {
+            [] => Judge::Nobody,
+            [record] if record["verb"] == "hook" => Judge::Hook,
+            [_] => Judge::Wrap,
+            _ => panic!("{what} was judged twice: {records:?}"),
         };
         assert!(
             judge != Judge::Nobody || !has_hooks,
@@ -436,7 +505,7 @@ impl Week {
         let denial = match &verdict {
             Verdict::Runs => reply.as_ref().and_then(code),
             Verdict::Asks(_) => Some("approval"),
-            Verdict::Denied(_) => of_hook[0]["code"].as_str(),
+            Verdict::Denied(_) => records[0]["code"].as_str(),
         };
         let outcome = match denial {
             None => "runs",
@@ -459,6 +528,7 @@ fn without_entry((source, name): (&'static str, &str)) -> Started {
     Started {
         source,
         name: name.to_owned(),
+        unstarted: None,
         wrap: None,
     }
 }
@@ -479,10 +549,7 @@ fn live_weeks(client: Client) {
         }
         judges.extend(week.judges);
     }
-    assert_eq!(
-        judges,
-        [Judge::Wrap, Judge::Hook, Judge::Both, Judge::Nobody].into()
-    );
+    assert_eq!(judges, [Judge::Wrap, Judge::Hook, Judge::Nobody].into());
 }
 
 #[test]
@@ -506,10 +573,49 @@ fn a_wrap_that_outlives_its_session_vouches_for_no_other() {
 }
 
 #[test]
+fn a_wrap_that_its_session_has_replaced_vouches_for_nothing() {
+    for client in [Client::Codex, Client::ClaudeCode] {
+        let mut week = Week::begin(client);
+        for step in [Step::RestoreUserEntry, Step::Stash, Step::Reload] {
+            week.take(step);
+        }
+        // The entries lead to `wrap` again, but the session's servers are still without one.
+        week.take(Step::Protect);
+    }
+}
+
+#[test]
 fn a_denial_holds_although_the_shell_prints() {
     for client in [Client::Codex, Client::ClaudeCode] {
         let mut week = Week::begin(client);
         for step in [Step::AddPlugin, Step::SwitchGreeting] {
+            week.take(step);
+        }
+    }
+}
+
+#[test]
+fn a_later_session_is_judged_once_after_a_new_file_and_saved_settings() {
+    let mut week = Week::begin(Client::Codex);
+    for step in [
+        Step::AddFile,
+        Step::Restart,
+        Step::AddFile,
+        Step::SaveSettings,
+    ] {
+        week.take(step);
+    }
+}
+
+#[test]
+fn a_session_that_overrides_its_commands_stays_under_the_hook() {
+    for client in [Client::Codex, Client::ClaudeCode] {
+        let mut week = Week::begin(client);
+        for step in [
+            Step::OverrideCommands,
+            Step::OpenSecondWindow,
+            Step::AddFile,
+        ] {
             week.take(step);
         }
     }

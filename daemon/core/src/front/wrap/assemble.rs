@@ -1,6 +1,6 @@
 //! Builds the gateway of one client: its bounds, its view, and its state in memory and in a directory.
 
-use super::{NAME, PLACEHOLDER_KEY, Setup, follow::PolicyFollower, hook::Remedies};
+use super::{NAME, PLACEHOLDER_KEY, Setup, follow::PolicyFollower, hook::ReportedCall};
 use crate::{
     audit::Audit,
     auth::credentials::{Credentials, SharedSignIn, user::Browser},
@@ -28,7 +28,7 @@ use crate::{
         upstream::{Connection, Upstreams, stdio},
     },
     state::{
-        limiter::{Limiter, ReportedCallId},
+        limiter::Limiter,
         marks::{CallerMarks, MarkStore},
         peers::Peers,
         pins::Reporter,
@@ -64,12 +64,12 @@ pub enum Upstream<'a> {
     Command(Connection),
     Remote(&'a HttpTarget, Browser),
     /// It takes the place of a server that the client calls by itself, for this one call.
-    StandIn(Connection, ReportedCallId, Remedies),
+    StandIn(Connection, &'a ReportedCall<'a>),
 }
 
 pub struct Gateway {
     worker: Rc<Worker>,
-    client: Arc<SoleClient>,
+    pub(super) client: Arc<SoleClient>,
     pub(super) follower: Option<Rc<PolicyFollower>>,
 }
 
@@ -101,7 +101,7 @@ pub fn command_bounds() -> Bounds {
 }
 
 impl Gateway {
-    pub fn new(upstream: Upstream<'_>, setup: Setup) -> Self {
+    pub fn new(upstream: Upstream<'_>, mut setup: Setup) -> Self {
         let is_protected = setup.rules.as_ref().is_some_and(|rules| rules.is_protected);
         let mut client = SoleClient {
             passes_any_method: setup.extra_methods.is_none(),
@@ -115,18 +115,20 @@ impl Gateway {
                 .rules
                 .as_ref()
                 .is_some_and(|rules| rules.has_other_answerer),
+            receipts: setup.rules.as_mut().and_then(|rules| rules.receipts.take()),
             trail: setup.trail,
             advice_after_401: setup.advice_after_401,
             ..SoleClient::default()
         };
         let mut limiter = Limiter::in_directory(setup.state_directory.clone(), &setup.policy);
         let (transport, bounds, sweep) = match upstream {
-            Upstream::StandIn(connection, call, remedies) => {
+            Upstream::StandIn(connection, call) => {
                 client.command = Some(connection);
                 client.is_hook = true;
-                client.remedies = Some(remedies);
-                client.session = format!("{:.16}", fingerprint(&call.session));
-                limiter.count_in_flight_as(call);
+                client.precedes_wrap = call.precedes_wrap;
+                client.remedies = Some(call.remedies.clone());
+                client.session = format!("{:.16}", fingerprint(&call.id.session));
+                limiter.count_in_flight_as(call.id.clone());
                 (started_command(), command_bounds(), COMMAND_SWEEP)
             }
             Upstream::Command(connection) => {

@@ -36,7 +36,7 @@ use tokio::{
     task::yield_now,
 };
 
-pub use crate::gateway::Remedies;
+pub use crate::gateway::{HookReceipt, ReceiptSource, Remedies};
 
 const PIPE_BYTES: usize = 64 << 10;
 /// Most lines that wait for this process to read them.
@@ -53,14 +53,21 @@ pub struct ReportedCall<'a> {
     pub remedies: Remedies,
     /// The client shows a question to its user.
     pub can_ask: bool,
+    /// A `wrap` is expected to get the call. The definitions and the pins are that `wrap`'s.
+    pub precedes_wrap: bool,
 }
 
-#[derive(Debug, PartialEq, Eq)]
+/// A call that may run.
+pub struct Admission {
+    /// Its user must agree to this first.
+    pub question: Option<String>,
+    /// Set if `set` or a mask has changed them.
+    pub arguments: Option<Value>,
+    pub receipt: HookReceipt,
+}
+
 pub enum Judgement {
-    /// The rules have no objection.
-    Pass,
-    /// The call may run if its user agrees to this question.
-    Ask(String),
+    Admit(Admission),
     /// It must not run. The text is for the agent.
     Deny(String),
 }
@@ -83,19 +90,18 @@ async fn converse(
     gateway: &mut Option<Gateway>,
 ) -> anyhow::Result<Judgement> {
     let list = json!({ "tools": call.definitions }).to_string();
-    if let Some(rules) = &setup.rules {
+    if let Some(rules) = setup.rules.as_ref().filter(|_| !call.precedes_wrap) {
         remember(&rules.pins, &list).await?;
     }
     let (own_end, other_end) = duplex(PIPE_BYTES);
-    let is_admitted = Rc::new(Cell::new(false));
-    spawn_local(stand_in(other_end, list, is_admitted.clone()));
+    let admitted = Rc::new(Cell::new(None));
+    spawn_local(stand_in(other_end, list, admitted.clone()));
     let (output, input) = split(own_end);
     let server = AttachedCommand::new(input, &command_bounds());
-    let upstream = Upstream::StandIn(server.connection(), call.id.clone(), call.remedies.clone());
+    let upstream = Upstream::StandIn(server.connection(), call);
     let (out, mut lines) = mpsc::channel(LINES_MAX);
-    let front = gateway
-        .insert(Gateway::new(upstream, setup))
-        .front(out.clone())?;
+    let gateway = gateway.insert(Gateway::new(upstream, setup));
+    let front = gateway.front(out.clone())?;
     spawn_local(async move { server.read(output, &out).await });
 
     // The front begins a session of its own, which must not take the place of the client's.
@@ -111,11 +117,12 @@ async fn converse(
     } });
     front.accept(hello.to_string().into()).await;
     lines.recv().await;
+    // In JSON, a line can end only between two tokens.
+    let sent = call.arguments.get().replace(['\n', '\r'], " ");
     let request = format!(
         r#"{{"jsonrpc":"2.0","id":"call","method":"tools/call","params":{{"name":{},"arguments":{}}}}}"#,
         json!(call.tool),
-        // In JSON, a line can end only between two tokens.
-        call.arguments.get().replace(['\n', '\r'], " "),
+        sent,
     );
     front.accept(request.into()).await;
 
@@ -140,8 +147,17 @@ async fn converse(
         }
     };
     front.replied().await;
-    if is_admitted.get() {
-        return Ok(question.map_or(Judgement::Pass, Judgement::Ask));
+    if let Some(forwarded) = admitted.take() {
+        let mut receipt = crate::lock(&gateway.client.issued).clone();
+        receipt.has_new_arguments = call.precedes_wrap && forwarded != sent.as_bytes();
+        let arguments = receipt
+            .has_new_arguments
+            .then(|| serde_json::from_slice(&forwarded));
+        return Ok(Judgement::Admit(Admission {
+            question,
+            arguments: arguments.transpose()?,
+            receipt,
+        }));
     }
     let of_tool = response["result"]["content"][0]["text"].as_str();
     let why = of_tool.or(response["error"]["message"].as_str());
@@ -150,7 +166,8 @@ async fn converse(
     ))
 }
 
-async fn stand_in(pipe: DuplexStream, list: String, is_admitted: Rc<Cell<bool>>) {
+/// `admitted` gets the arguments of a call that arrives.
+async fn stand_in(pipe: DuplexStream, list: String, admitted: Rc<Cell<Option<Vec<u8>>>>) {
     let hello = json!({ "protocolVersion": mcp::LEGACY[0], "capabilities": { "tools": {} } });
     let (input, mut output) = split(pipe);
     let mut lines = BufReader::new(input).split(b'\n');
@@ -163,7 +180,8 @@ async fn stand_in(pipe: DuplexStream, list: String, is_admitted: Rc<Cell<bool>>)
             Some("initialize") => hello.to_string(),
             Some("tools/list") => list.clone(),
             Some("tools/call") => {
-                is_admitted.set(true);
+                let params = request.child("params");
+                admitted.set(Some(params.get("arguments").unwrap_or(b"{}").to_vec()));
                 json!({ "content": [] }).to_string()
             }
             Some(_) | None => continue,

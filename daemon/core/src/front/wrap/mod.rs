@@ -79,6 +79,8 @@ pub struct RuleSetup {
     pub is_protected: bool,
     /// A hook of the client may answer its forms, so a posture's questions wait for approvers.
     pub has_other_answerer: bool,
+    /// `None`: no hook judges the calls before this process gets them.
+    pub receipts: Option<hook::ReceiptSource>,
 }
 
 /// The file with the key of placeholders, in the shared directory.

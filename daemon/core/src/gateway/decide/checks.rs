@@ -11,6 +11,7 @@ use crate::{
         request::{
             context::{NeededFact, RequestContext},
             error::{self, LocalReply, Rejection},
+            hook_receipt::HookReceipt,
             record::Recorder,
             state::SharedState,
         },
@@ -113,6 +114,13 @@ impl<'a> Checks<'a> {
         let session_name = limited.map(|session| session.name.text());
         request.caller.session = request.caller.session.or(session_name.as_deref());
         self.apply_definition(&mut request, snapshot);
+        let report = recorder.report().cloned();
+        let receipt = report.as_ref().and_then(|report| report.receipt.get());
+        if receipt.is_some_and(|receipt| receipt.has_new_arguments) {
+            request.objections.take_if(|objections| {
+                matches!(&objections.to_call, Some(denial) if denial.code == Code::Mask)
+            });
+        }
         let facts = self.node_facts(snapshot);
         let mut decision = match decide(&request, &facts) {
             Ok(decision) => decision,
@@ -123,6 +131,9 @@ impl<'a> Checks<'a> {
         }
         if policy.is_some_and(|policy| policy.uses.any || policy.has_posture()) {
             self.note(&request, &decision, snapshot, recorder);
+        }
+        if report.is_some() {
+            self.exchange_receipts(&mut decision.verdict, receipt);
         }
         let (charges, shadow) = match &mut decision.verdict {
             Verdict::Deny(denial) => return Err(self.refuse(denial, &request, &facts, recorder)),
@@ -160,6 +171,40 @@ impl<'a> Checks<'a> {
             None => Checked::Admitted(admission),
             Some(fact) => Checked::Waits(MissingFact::Fact(fact)),
         })
+    }
+
+    /// Under the hook, notes what a verdict asks and charges. Under `wrap`, takes out of it what
+    /// the hook has asked and charged.
+    #[cold]
+    fn exchange_receipts(&self, verdict: &mut Verdict<'_>, receipt: Option<&HookReceipt>) {
+        if let Verdict::Hold(hold) = verdict
+            && receipt.is_some_and(|receipt| receipt.answers(hold))
+        {
+            *verdict = Verdict::Admit {
+                charges: std::mem::take(&mut hold.charges),
+                shadow: hold.shadow.take(),
+            };
+        }
+        let (questions, charges) = match verdict {
+            Verdict::Deny(_) => return,
+            Verdict::Admit { charges, .. } => (Vec::new(), charges),
+            Verdict::Hold(hold) => (HookReceipt::questions_of(hold), &mut hold.charges),
+        };
+        if let Some(receipt) = receipt {
+            charges.retain(|charge| !receipt.has_paid(charge));
+        } else if let Some(hook) = self
+            .shared
+            .sole_client
+            .as_ref()
+            .filter(|client| client.is_hook)
+        {
+            let mut issued = crate::lock(&hook.issued);
+            issued.limits = charges
+                .iter()
+                .map(|charge| charge.limit.identity.0)
+                .collect();
+            issued.questions = questions;
+        }
     }
 
     /// The message with its rules, but without its session's name and its tool's types.

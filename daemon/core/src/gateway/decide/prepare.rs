@@ -157,13 +157,14 @@ async fn edited(
         });
         caller.bytes.counted(edited.into())
     });
-    let is_hook = shared.sole_client.as_ref().is_some_and(|own| own.is_hook);
+    let client = shared.sole_client.as_ref();
+    let needs_wrap = client.is_some_and(|client| client.is_hook && !client.precedes_wrap);
     Prepared {
         body,
         has_new_arguments,
         objections: Objections {
             to_answers: None,
-            to_call: (has_new_arguments && is_hook)
+            to_call: (has_new_arguments && needs_wrap)
                 .then(|| Denial::new(Code::Rule, "(hook)", NEEDS_WRAP)),
             of_masks: arguments.denial.take(),
         },

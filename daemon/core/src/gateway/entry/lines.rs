@@ -19,8 +19,8 @@ use crate::{
         decide::outgoing,
         merge,
         request::{
-            account, context::RequestContext, record::Recorder, sole_client::SoleClient,
-            state::Worker,
+            account, context::RequestContext, hook_receipt::HookReceipt, record::Recorder,
+            sole_client::SoleClient, state::Worker,
         },
     },
     servers::{
@@ -93,6 +93,7 @@ struct Heading {
     /// It is an answer or a cancellation. The message that has the turn may be waiting for it.
     may_overtake: bool,
     is_list: bool,
+    receipt: Option<HookReceipt>,
     is_cancelled: Rc<Cell<bool>>,
 }
 
@@ -261,7 +262,13 @@ impl LineFront {
                 return;
             }
         }
+        let receipts = self
+            .client
+            .receipts
+            .as_ref()
+            .filter(|_| message.method == "tools/call");
         let heading = Heading {
+            receipt: receipts.and_then(|take| take(message)),
             id: message.request_id().map(<[u8]>::to_vec),
             is_handshake: matches!(message.method, "initialize" | "notifications/initialized"),
             may_overtake: matches!(message.method, "" | "notifications/cancelled"),
@@ -350,6 +357,9 @@ impl LineFront {
         let Some(report) = recorder.report().cloned() else {
             return;
         };
+        if let Some(receipt) = heading.receipt {
+            let _ = report.receipt.set(receipt);
+        }
         report.keep_until_forwarded(undecided);
         report.watch_cancellation(heading.is_cancelled.clone());
         let request = Request::Message(body);

@@ -8,6 +8,7 @@ pub mod context;
 pub mod cut;
 pub mod error;
 pub mod headers;
+pub mod hook_receipt;
 pub mod life;
 pub mod own_copies;
 pub mod record;

@@ -5,6 +5,7 @@
 //! the reasons of failures go to standard error. Each request has a [`RequestReport`], through which its recorder tells the
 //! front what a reply does not say.
 
+use super::hook_receipt::{HookReceipt, ReceiptSource};
 use crate::{
     audit::DirectoryTrail,
     auth::credentials::SharedSignIn,
@@ -34,7 +35,7 @@ use proto::{
     scan::{Envelope, Kind},
 };
 use std::{
-    cell::{Cell, RefCell},
+    cell::{Cell, OnceCell, RefCell},
     collections::VecDeque,
     path::PathBuf,
     rc::Rc,
@@ -58,6 +59,12 @@ pub struct SoleClient {
     pub passes_any_notification: bool,
     /// The client makes the call by itself. The gateway only judges it, and sees no result.
     pub is_hook: bool,
+    /// Under the hook: a `wrap` is expected to get the call, so its arguments may be changed.
+    pub precedes_wrap: bool,
+    /// Under the hook: what its call has been charged and asked.
+    pub issued: Mutex<HookReceipt>,
+    /// Set for a `wrap` whose client may have a hook.
+    pub receipts: Option<ReceiptSource>,
     /// Set under the hook.
     pub remedies: Option<Remedies>,
     /// A program may answer the client's forms in its user's place, so a posture asks approvers.
@@ -93,6 +100,9 @@ impl Default for SoleClient {
             passes_any_method: false,
             passes_any_notification: false,
             is_hook: false,
+            precedes_wrap: false,
+            issued: Mutex::default(),
+            receipts: None,
             remedies: None,
             has_other_answerer: false,
             state_directory: PathBuf::new(),
@@ -247,6 +257,8 @@ pub struct RequestReport {
     is_explained: Cell<bool>,
     /// It is one round of a held call, which is recorded when it is forwarded or finally answered.
     is_round: Cell<bool>,
+    /// Set if the hook has admitted the call.
+    pub(in crate::gateway) receipt: OnceCell<HookReceipt>,
 }
 
 impl std::fmt::Debug for RequestReport {
@@ -268,6 +280,7 @@ impl RequestReport {
             is_cancelled: RefCell::default(),
             is_explained: Cell::default(),
             is_round: Cell::default(),
+            receipt: OnceCell::new(),
         }
     }
 
@@ -283,11 +296,19 @@ impl RequestReport {
     pub(in crate::gateway) fn note_forwarding(&self, record: &mut Record) {
         if let Some(trail) = &self.client.trail
             && (record.tool.is_some() || record.notes.is_some())
+            && !self.is_recorded_by_hook(record)
         {
             trail.note_forwarding(record);
         }
         self.undecided.set(None);
         let _ = self.forwarded.set(());
+    }
+
+    /// A denial, a failure and a further approval are news, and get a record beside the hook's.
+    fn is_recorded_by_hook(&self, record: &Record) -> bool {
+        self.receipt.get().is_some()
+            && self.held.get().is_none()
+            && !matches!(record.decision, "deny" | "error")
     }
 
     /// Whether a call can be recorded, which it cannot while earlier lines wait for the file.
@@ -349,7 +370,7 @@ impl RequestReport {
     fn report(&self, record: &mut Record) {
         let is_denial = matches!(record.decision, "deny" | "shadow");
         let is_withdrawn = record.decision == "deny" && record.end != "complete";
-        if self.is_round.get() || record.decision == "refuse" {
+        if self.is_round.get() || record.decision == "refuse" || self.is_recorded_by_hook(record) {
             return;
         }
         if self.client.is_hook {

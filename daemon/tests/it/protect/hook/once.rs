@@ -2,11 +2,11 @@
 
 use super::{allowing, hooked, status};
 use serde_json::{Value, json};
-use std::{fs, time::Duration};
+use std::fs;
 use support::{
     piped::Piped,
     setups::{
-        hooks::{Verdict, codex_session},
+        hooks::{HookedCall, Verdict},
         import::assert_says,
         protect::{Laptop, SHOP, demo_entry},
         rules::code,
@@ -22,94 +22,188 @@ fn listed(wrap: Piped) -> Piped {
     wrap
 }
 
+const CODEX_CONFIG: &str = "home/.codex/config.toml";
+
+/// Codex has the protected server `crm`, which an earlier session has listed.
+fn with_crm(rules: &str) -> Laptop {
+    let laptop = hooked();
+    let entry = "[mcp_servers.crm]\ncommand = 'tollgate'\nargs = ['demo', 'server', '--stdio']\n";
+    laptop.write(CODEX_CONFIG, entry);
+    laptop.protect("--yes").unwrap();
+    laptop.write(
+        "home/.config/tollgate/policies/crm@user.yaml",
+        &allowing(rules),
+    );
+    start_crm(&laptop).finish();
+    laptop
+}
+
+fn start_crm(laptop: &Laptop) -> Piped {
+    let file: Value = toml_edit::de::from_str(&laptop.read(CODEX_CONFIG)).unwrap();
+    listed(laptop.start_entry("home/shop", &file["mcp_servers"]["crm"]))
+}
+
+fn crm_call<'l>(laptop: &'l Laptop, tool: &str) -> HookedCall<'l> {
+    laptop.codex_call("home/shop", &format!("crm__{tool}"))
+}
+
 #[test]
-fn the_hook_steps_back_only_for_a_living_wrap_of_its_own_client_that_has_the_tool() {
+fn the_hook_steps_back_only_for_the_claim_of_a_living_wrap_of_its_own_client() {
     let laptop = hooked();
     let deletion = laptop.claude_call("home/shop", DEMO, "delete_customer");
-    let asks = |verdict| matches!(verdict, Verdict::Asks(_));
-    assert!(asks(deletion.before()), "a protected entry is no proof");
+    let asks = |call: &HookedCall<'_>| matches!(call.before(), Verdict::Asks(_));
+    assert!(asks(&deletion), "a protected entry is no claim");
 
-    let mut wrap = listed(laptop.start("home/shop"));
-    let records = laptop.recorded_calls().len();
+    let mut entry = laptop.json(SHOP)["mcpServers"]["demo"].take();
+    entry["env"]["CLAUDE_CODE_SESSION_ID"] = json!("1");
+    let mut wrap = listed(laptop.start_entry("home/shop", &entry));
     assert_eq!(deletion.before(), Verdict::Runs);
+    assert_eq!(
+        code(&deletion.send_to(&mut wrap, "delete_customer")),
+        Some("approval")
+    );
     let secret = json!([{ "type": "text", "text": format!("ghp_{}", "aB3dE6gH9".repeat(4)) }]);
     assert_eq!(deletion.after(secret), Value::Null);
-    assert_eq!(laptop.recorded_calls().len(), records);
+    laptop.write(SHOP, &laptop.read(SHOP));
+    assert_eq!(deletion.before(), Verdict::Runs, "the entry is the same");
 
     let mut of_other_window = deletion.clone();
     of_other_window.is_of_other_process = true;
-    assert!(asks(of_other_window.before()));
-    assert!(asks(
-        laptop
-            .claude_call("home/shop", DEMO, "delete_shop")
-            .before()
-    ));
-    assert!(asks(
-        laptop
-            .claude_call("home/shop", ("dynamic", "demo"), "delete_customer")
-            .before()
-    ));
+    assert!(asks(&of_other_window));
+    assert!(asks(&deletion.clone().with("session_id", "2")));
+    assert!(asks(&deletion.clone().with("agent_id", "1")));
+    assert!(asks(&laptop.claude_call(
+        "home/shop",
+        ("dynamic", "demo"),
+        "delete_customer"
+    )));
     laptop
         .codex_call("home/shop", "demo__delete_customer")
         .before()
         .denial();
 
+    assert_eq!(deletion.before(), Verdict::Runs);
     wrap.child.kill().unwrap();
     wrap.child.wait().unwrap();
-    assert!(asks(deletion.before()));
+    assert!(asks(&deletion));
     assert_eq!(fs::read_dir(laptop.path(RUNNING)).unwrap().count(), 0);
 }
 
 #[test]
-fn a_wrap_of_codex_counts_only_for_its_own_folder() {
-    let laptop = hooked();
-    let entry =
-        "[mcp_servers.crm]\ncommand = \"tollgate\"\nargs = [\"demo\", \"server\", \"--stdio\"]\n";
-    laptop.write("home/shop/.codex/config.toml", entry);
-    laptop.write("home/tree/.codex/config.toml", entry);
-    laptop.write("home/shop/src/main.rs", "");
-    let trust = format!(
-        "[projects.'{}']\ntrust_level = 'trusted'\n",
-        laptop.path("home/shop")
-    );
-    laptop.write("home/.codex/config.toml", &trust);
-    laptop.protect("--yes").unwrap();
-    let file: Value =
-        toml_edit::de::from_str(&laptop.read("home/shop/.codex/config.toml")).unwrap();
-    let _wrap = listed(laptop.start_entry("home/shop", &file["mcp_servers"]["crm"]));
-    for folder in ["home/shop", "home/shop/src"] {
-        assert_eq!(
-            laptop.codex_call(folder, "crm__delete_customer").before(),
-            Verdict::Runs
-        );
+fn a_limit_admits_its_number_of_calls_whoever_judges_the_first() {
+    for scope in ["grant", "session"] {
+        let limit = format!("{{ counter: calls, window: 366d, max: 4, scope: {scope} }}");
+        let laptop = with_crm(&format!("all_tools: {{ limits: [{limit}] }}"));
+        let mut wrap = start_crm(&laptop);
+        let mut codes = Vec::new();
+        for id in 0..5 {
+            let call = crm_call(&laptop, "list_customers").with("tool_use_id", id.to_string());
+            assert_eq!(call.before(), Verdict::Runs);
+            codes.push(code(&call.send_to(&mut wrap, "list_customers")).is_some());
+        }
+        assert_eq!(codes, [false, false, false, false, true], "{scope}");
+        wrap.finish();
+        assert_eq!(laptop.recorded_calls().len(), 5);
     }
-    laptop
-        .codex_call("home/tree", "crm__delete_customer")
-        .before()
-        .denial();
 }
 
 #[test]
-fn a_wrap_of_codex_counts_only_for_a_session_that_can_have_started_it() {
+fn a_receipt_works_once_and_only_for_its_own_call() {
+    let laptop = with_crm("all_tools: { limits: [{ counter: calls, window: 366d, max: 1 }] }");
+    let mut wrap = start_crm(&laptop);
+    let call = crm_call(&laptop, "list_customers");
+    assert_eq!(call.before(), Verdict::Runs);
+    let mut is_denied =
+        |call: &HookedCall<'_>, tool| code(&call.send_to(&mut wrap, tool)).is_some();
+    assert!(is_denied(&call, "echo"));
+    assert!(is_denied(
+        &call.clone().with("tool_use_id", "2"),
+        "list_customers"
+    ));
+    assert!(!is_denied(&call, "list_customers"));
+    assert!(is_denied(&call, "list_customers"));
+}
+
+#[test]
+fn arguments_that_another_hook_changes_void_the_receipt_but_not_the_claim() {
+    let laptop = with_crm("all_tools: { limits: [{ counter: calls, window: 366d, max: 4 }] }");
+    let mut wrap = start_crm(&laptop);
+    let mut is_denied = Vec::new();
+    for id in 0..4 {
+        let call = crm_call(&laptop, "list_customers").with("tool_use_id", id.to_string());
+        assert_eq!(call.before(), Verdict::Runs);
+        let changed = call.with("tool_input", json!({ "by": "ana" }));
+        is_denied.push(code(&changed.send_to(&mut wrap, "list_customers")).is_some());
+        changed.after(json!({ "content": [] }));
+    }
+    // Both have judged the first call, each with the arguments that it saw.
+    assert_eq!(is_denied, [false, false, false, true]);
+}
+
+#[test]
+fn a_receipt_answers_only_the_questions_that_the_hook_has_asked() {
     let laptop = hooked();
-    let config = "home/.codex/config.toml";
-    let entry = "[mcp_servers.crm]\ncommand = 'tollgate'\nargs = ['demo', 'server', '--stdio']\n";
-    laptop.write(config, entry);
-    let minute = Duration::from_secs(60);
-    let before_rewrite = platform::clock::system_time() - minute;
-    laptop.protect("--yes").unwrap();
-    laptop.date_files("home/shop", true);
-    let own = platform::clock::system_time();
-    let file: Value = toml_edit::de::from_str(&laptop.read(config)).unwrap();
-    let _wrap = listed(laptop.start_entry("home/shop", &file["mcp_servers"]["crm"]));
-    let after_start = platform::clock::system_time() + minute;
-    let call = |began| {
-        let call = laptop.codex_call("home/shop", "crm__delete_customer");
-        call.with("session_id", codex_session(began)).before()
-    };
-    assert_eq!(call(own), Verdict::Runs);
-    call(before_rewrite).denial();
-    call(after_start).denial();
+    let mut wrap = listed(laptop.start("home/shop"));
+    let deletion = laptop.claude_call("home/shop", DEMO, "delete_customer");
+    assert!(matches!(deletion.before(), Verdict::Asks(_)));
+    assert_eq!(code(&deletion.send_to(&mut wrap, "delete_customer")), None);
+
+    for (rules, denial) in [
+        (
+            "tools: { list_customers: { approve: [{ message: Sure }] } }",
+            "approval",
+        ),
+        ("hide: [list_customers]", "hidden"),
+    ] {
+        fs::write(laptop.policy("home/shop"), allowing("")).unwrap();
+        let call = laptop
+            .claude_call("home/shop", DEMO, "list_customers")
+            .with("session_id", denial);
+        assert_eq!(call.before(), Verdict::Runs);
+        fs::write(laptop.policy("home/shop"), allowing(rules)).unwrap();
+        assert_eq!(
+            code(&call.send_to(&mut wrap, "list_customers")),
+            Some(denial)
+        );
+    }
+}
+
+#[test]
+fn a_first_call_has_the_exceptions_and_the_arguments_of_its_wrap() {
+    let laptop = with_crm("tools: { echo: { set: { args.message: fixed } } }");
+    crm_call(&laptop, "delete_customer").before().denial();
+    laptop
+        .answering("y", "--allow crm/delete_customer")
+        .unwrap();
+    assert_eq!(crm_call(&laptop, "delete_customer").before(), Verdict::Runs);
+
+    let echo = crm_call(&laptop, "echo").with("tool_input", json!({ "message": "mine" }));
+    let output = echo.run("PreToolUse", echo.input.to_string().as_bytes());
+    let answer: Value = serde_json::from_slice(&output.stdout).unwrap_or_default();
+    let changed = &answer["hookSpecificOutput"]["updatedInput"];
+    assert_eq!(*changed, json!({ "message": "fixed" }), "{output:?}");
+    let mut wrap = start_crm(&laptop);
+    let reply = echo
+        .with("tool_input", changed.clone())
+        .send_to(&mut wrap, "echo");
+    assert_eq!(code(&reply), None);
+    wrap.finish();
+    assert_eq!(laptop.recorded_calls().len(), 3);
+}
+
+#[test]
+fn a_call_that_has_reached_no_wrap_is_masked_and_ends_the_claim() {
+    let laptop = with_crm("hide: [echo]");
+    let mut wrap = start_crm(&laptop);
+    let call = crm_call(&laptop, "list_customers");
+    assert_eq!(call.before(), Verdict::Runs);
+    call.send_to(&mut wrap, "list_customers");
+    let hidden = crm_call(&laptop, "echo");
+    assert_eq!(hidden.before(), Verdict::Runs);
+    let text = format!("ghp_{}", "aB3dE6gH9".repeat(4));
+    let answer = hidden.after(json!({ "content": [{ "type": "text", "text": text }] }));
+    assert_eq!(answer["decision"], "block");
+    hidden.before().denial();
 }
 
 #[test]

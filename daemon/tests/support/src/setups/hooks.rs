@@ -175,6 +175,18 @@ impl<'l> HookedCall<'l> {
         child.wait_with_output().unwrap()
     }
 
+    /// Sends the call to a server as its client does, with the id that the hook has got.
+    pub fn send_to(&self, server: &mut crate::piped::Piped, tool: &str) -> Value {
+        let key = if self.settings == CLAUDE_SETTINGS {
+            "claudecode/toolUseId"
+        } else {
+            "callId"
+        };
+        let meta = json!({ key: self.input["tool_use_id"] });
+        let params = json!({ "name": tool, "arguments": self.input["tool_input"], "_meta": meta });
+        server.request("tools/call", &params)
+    }
+
     pub fn before(&self) -> Verdict {
         self.verdict_on(self.input.to_string().as_bytes())
     }

@@ -23,12 +23,7 @@ use rustix::{
     process::{Resource, Rlimit, getrlimit, setrlimit},
     time::clock_gettime,
 };
-use std::{
-    env, io,
-    os::unix::{fs::MetadataExt as _, net::UnixDatagram},
-    path::{Path, PathBuf},
-    time::{Duration, SystemTime, UNIX_EPOCH},
-};
+use std::{env, io, os::unix::net::UnixDatagram, path::PathBuf};
 
 /// The variable that names the user's home directory.
 pub const HOME_VARIABLE: &str = "HOME";
@@ -110,11 +105,4 @@ pub fn is_out_of_descriptors(error: &io::Error) -> bool {
 
 pub fn is_message_too_long(error: &io::Error) -> bool {
     Errno::from_io_error(error) == Some(Errno::MSGSIZE)
-}
-
-/// Unlike the time of modification, this also shows that a file was moved or copied back.
-pub fn last_change(path: &Path) -> Option<SystemTime> {
-    let metadata = path.metadata().ok()?;
-    let seconds = metadata.ctime().try_into().ok()?;
-    Some(UNIX_EPOCH + Duration::new(seconds, metadata.ctime_nsec().try_into().ok()?))
 }

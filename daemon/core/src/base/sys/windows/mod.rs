@@ -100,8 +100,3 @@ pub fn is_out_of_descriptors(error: &io::Error) -> bool {
 pub fn is_message_too_long(error: &io::Error) -> bool {
     error.raw_os_error() == Some(WSAEMSGSIZE)
 }
-
-/// The standard library tells only the time of modification here.
-pub fn last_change(path: &std::path::Path) -> Option<std::time::SystemTime> {
-    path.metadata().ok()?.modified().ok()
-}

@@ -1,0 +1,85 @@
+//! A `wrap`'s word that it serves a session, for which the hook steps back.
+//!
+//! A `wrap` claims a session when it gets a call of it, or at its start if the client names the
+//! session then. A missing claim costs no safety and counts nothing twice: the hook judges the
+//! call, and its receipt brings the claim back.
+
+use super::{names::spelled, receipts::CallFile, report::Report, server::HookedServer};
+use crate::{
+    client_files::hooks::HookClient,
+    hash::fingerprint,
+    protect::running::{self, Processes},
+    state_file::make_private,
+    wrap::hook::ReceiptSource,
+};
+use std::{env, fs, path::PathBuf, process};
+
+/// A subagent may have servers of its own, so it counts as another session.
+pub(super) fn session_key(session: &str, subagent: Option<&str>) -> String {
+    fingerprint(&format!("{session:?} {subagent:?}"))
+}
+
+/// The receipts for this process, a `wrap` whose client knows its server by one of these names.
+pub(in crate::protect) fn receipts_for(client: HookClient, names: Vec<String>) -> ReceiptSource {
+    let variable = client.habits().session_variable;
+    if let Some(session) = variable.and_then(|name| env::var(name).ok()) {
+        claim(&session_key(&session, None));
+    }
+    Box::new(move |call| {
+        let take = |name: &String| CallFile::of_message(client, name, call)?.take();
+        let note = names.iter().find_map(take)?;
+        if let Some(session) = &note.session {
+            claim(session);
+        }
+        note.receipt_for(call.arguments.unwrap_or(b"{}"))
+    })
+}
+
+fn claim(session: &str) -> Option<()> {
+    let folder = running::claims_of(process::id())?;
+    make_private(&folder).ok()?;
+    fs::write(folder.join(fingerprint(session)), "").ok()
+}
+
+/// The claims of living wraps to a call's session and server, with the ids of their processes.
+fn claims(report: &Report<'_>, server: &HookedServer, tool: &str) -> Vec<(u32, PathBuf)> {
+    // A name with a further separator may be that of a plugin's server, such as `crm__beta`.
+    let is_entry = match &report.server {
+        Some(named) => named.is_entry(),
+        None => !server.is_renamed && !tool.contains("__"),
+    };
+    if !is_entry {
+        return Vec::new();
+    }
+    let client = report.client;
+    let is_server = |name: &String| spelled(client, name) == spelled(client, &server.name);
+    let wraps = running::all().into_iter();
+    wraps
+        .filter_map(|(id, wrap)| {
+            wrap.filter(|wrap| wrap.client == client.app() && wrap.names.iter().any(is_server))?;
+            let file = running::claims_of(id)?.join(fingerprint(&report.session));
+            file.exists().then_some((id, file))
+        })
+        .collect()
+}
+
+/// Whether a `wrap` will judge this call. `tool` is spelled as the client does.
+pub(super) fn is_claimed(report: &Report<'_>, server: &HookedServer, tool: &str) -> bool {
+    let claims = claims(report, server, tool);
+    let Some(mut processes) = claims.first().and_then(|_| Processes::new()) else {
+        return false;
+    };
+    // Another process of the client can resume the session with other servers.
+    let client = processes.client_of(process::id());
+    client.is_some()
+        && claims
+            .iter()
+            .any(|(id, _)| processes.client_of(*id) == client)
+}
+
+/// Ends the claims to a call's session and server, until another call has reached the `wrap`.
+pub(super) fn withdraw(report: &Report<'_>, server: &HookedServer, tool: &str) {
+    for (_, file) in claims(report, server, tool) {
+        let _ = fs::remove_file(file);
+    }
+}
