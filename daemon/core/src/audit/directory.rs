@@ -85,7 +85,8 @@ impl DirectoryTrail {
         });
         let journal = Journal::of_process(&self.state)?;
         // The file gets its room now, so that no call waits for that.
-        journal.give_back(journal.take());
+        let slot = journal.take().ok_or(io::ErrorKind::StorageFull)?;
+        journal.give_back([slot]);
         self.journal.get_or_init(|| journal);
         Ok(())
     }

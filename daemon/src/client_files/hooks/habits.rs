@@ -44,8 +44,6 @@ pub(crate) struct Habits {
     pub shares_process: bool,
     /// The key in a call's `_meta` under which a server gets the id that the hook has got.
     pub call_id_key: &'static str,
-    /// The variable in which a server gets the id of the session that starts it.
-    pub session_variable: Option<&'static str>,
     /// The client takes new arguments only beside "allow", and asks its own question all the same.
     pub needs_allow_for_input: bool,
 }
@@ -124,7 +122,6 @@ const CLAUDE_CODE: Habits = Habits {
     reads_project: |_| true,
     shares_process: false,
     call_id_key: "claudecode/toolUseId",
-    session_variable: Some("CLAUDE_CODE_SESSION_ID"),
     needs_allow_for_input: false,
 };
 
@@ -150,7 +147,6 @@ const CODEX: Habits = Habits {
     reads_project: codex_trusts,
     shares_process: true,
     call_id_key: "callId",
-    session_variable: None,
     needs_allow_for_input: true,
 };
 

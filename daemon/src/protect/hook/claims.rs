@@ -1,29 +1,40 @@
 //! A `wrap`'s word that it serves a session, for which the hook steps back.
 //!
-//! A `wrap` claims a session when it gets a call of it, or at its start if the client names the
-//! session then. A missing claim costs no safety and counts nothing twice: the hook judges the
+//! A `wrap` claims a session when it gets a call of it, or at its start if the client's process
+//! has only one set of servers. A missing claim costs no safety and counts nothing twice: the hook judges the
 //! call, and its receipt brings the claim back.
 
 use super::{names::spelled, receipts::CallFile, report::Report, server::HookedServer};
 use crate::{
-    client_files::hooks::HookClient,
+    client_files::{hooks::HookClient, origin},
     hash::fingerprint,
     protect::running::{self, Processes},
     state_file::make_private,
     wrap::hook::ReceiptSource,
 };
-use std::{env, fs, path::PathBuf, process};
+use std::{
+    fs,
+    path::{Path, PathBuf},
+    process,
+    time::SystemTime,
+};
 
-/// A subagent may have servers of its own, so it counts as another session.
-pub(super) fn session_key(session: &str, subagent: Option<&str>) -> String {
-    fingerprint(&format!("{session:?} {subagent:?}"))
+/// The one set of servers of a client's process, which all its sessions and subagents use.
+const WHOLE_PROCESS: &str = "process";
+
+/// What a claim is to. Where a process has many sessions, a subagent may have servers of its own.
+pub(super) fn session_key(client: HookClient, session: &str, subagent: Option<&str>) -> String {
+    if client.habits().shares_process {
+        fingerprint(&format!("{session:?} {subagent:?}"))
+    } else {
+        WHOLE_PROCESS.to_owned()
+    }
 }
 
 /// The receipts for this process, a `wrap` whose client knows its server by one of these names.
 pub(in crate::protect) fn receipts_for(client: HookClient, names: Vec<String>) -> ReceiptSource {
-    let variable = client.habits().session_variable;
-    if let Some(session) = variable.and_then(|name| env::var(name).ok()) {
-        claim(&session_key(&session, None));
+    if !client.habits().shares_process {
+        claim(WHOLE_PROCESS);
     }
     Box::new(move |call| {
         let take = |name: &String| CallFile::of_message(client, name, call)?.take();
@@ -65,7 +76,14 @@ fn claims(report: &Report<'_>, server: &HookedServer, tool: &str) -> Vec<(u32, P
 
 /// Whether a `wrap` will judge this call. `tool` is spelled as the client does.
 pub(super) fn is_claimed(report: &Report<'_>, server: &HookedServer, tool: &str) -> bool {
-    let claims = claims(report, server, tool);
+    let mut claims = claims(report, server, tool);
+    if report.client.habits().shares_process && !claims.is_empty() {
+        // Such a client keeps a replaced `wrap` until its turn ends, and the entry may be back by then.
+        let mut files = report.project_files();
+        files.extend(origin::user_files(report.client.app()));
+        let last_write = files.iter().filter_map(|file| written(file)).max();
+        claims.retain(|(_, file)| written(file) >= last_write);
+    }
     let Some(mut processes) = claims.first().and_then(|_| Processes::new()) else {
         return false;
     };
@@ -75,6 +93,10 @@ pub(super) fn is_claimed(report: &Report<'_>, server: &HookedServer, tool: &str)
         && claims
             .iter()
             .any(|(id, _)| processes.client_of(*id) == client)
+}
+
+fn written(file: &Path) -> Option<SystemTime> {
+    file.metadata().ok()?.modified().ok()
 }
 
 /// Ends the claims to a call's session and server, until another call has reached the `wrap`.

@@ -138,7 +138,7 @@ impl<'a> Report<'a> {
                 .tool_input
                 .map_or_else(|| serde_json::from_str("{}"), Ok)?,
             response: input.tool_response,
-            session: super::claims::session_key(&id.session, input.agent_id.as_deref()),
+            session: super::claims::session_key(client, &id.session, input.agent_id.as_deref()),
             id,
             folder: real_path(&folder.context("the client's message has no absolute `cwd`")?),
             transcript: input.transcript_path,

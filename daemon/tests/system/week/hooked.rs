@@ -242,7 +242,7 @@ impl Week {
         // A user takes a moment to type the prompt whose first call starts a server.
         let moment = Duration::from_secs(if is_lazy { 3 } else { 0 });
         let session = codex_session(platform::clock::system_time() - moment);
-        let servers = self.start_servers(&session, is_lazy);
+        let servers = self.start_servers(is_lazy);
         self.windows.push(Window {
             session,
             servers,
@@ -250,15 +250,12 @@ impl Week {
         });
     }
 
-    fn start_servers(&self, session: &str, is_lazy: bool) -> Vec<Started> {
+    fn start_servers(&self, is_lazy: bool) -> Vec<Started> {
         let is_overridden = self.steps.last() == Some(&Step::OverrideCommands);
         let mut servers = Vec::<Started>::new();
-        for (source, name, mut entry) in self.entries() {
+        for (source, name, entry) in self.entries() {
             if servers.iter().any(|own| own.name == name) {
                 continue;
-            }
-            if self.client == Client::ClaudeCode {
-                entry["env"]["CLAUDE_CODE_SESSION_ID"] = json!(session);
             }
             let mut server = Started {
                 source,
@@ -393,12 +390,14 @@ impl Week {
                 let file = self.client.user_file();
                 self.machine.write(file, &(self.machine.read(file) + "\n"));
             }
+            // Claude Code takes other commands only at the start of its process.
+            Step::OverrideCommands if !is_codex => self.restart(),
             Step::OverrideCommands => {
                 self.close_windows(0);
                 self.open_window();
             }
             Step::Reload => {
-                let servers = self.start_servers(&self.windows[0].session, false);
+                let servers = self.start_servers(false);
                 let replaced = std::mem::replace(&mut self.windows[0].servers, servers);
                 self.leftovers.extend(replaced);
             }

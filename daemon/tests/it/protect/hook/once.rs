@@ -54,9 +54,7 @@ fn the_hook_steps_back_only_for_the_claim_of_a_living_wrap_of_its_own_client() {
     let asks = |call: &HookedCall<'_>| matches!(call.before(), Verdict::Asks(_));
     assert!(asks(&deletion), "a protected entry is no claim");
 
-    let mut entry = laptop.json(SHOP)["mcpServers"]["demo"].take();
-    entry["env"]["CLAUDE_CODE_SESSION_ID"] = json!("1");
-    let mut wrap = listed(laptop.start_entry("home/shop", &entry));
+    let mut wrap = listed(laptop.start("home/shop"));
     assert_eq!(deletion.before(), Verdict::Runs);
     assert_eq!(
         code(&deletion.send_to(&mut wrap, "delete_customer")),
@@ -70,8 +68,11 @@ fn the_hook_steps_back_only_for_the_claim_of_a_living_wrap_of_its_own_client() {
     let mut of_other_window = deletion.clone();
     of_other_window.is_of_other_process = true;
     assert!(asks(&of_other_window));
-    assert!(asks(&deletion.clone().with("session_id", "2")));
-    assert!(asks(&deletion.clone().with("agent_id", "1")));
+    // A subagent, and the session after `/clear`, use the servers of their process.
+    assert!(!asks(&deletion.clone().with("session_id", "2")));
+    assert!(!asks(&deletion.clone().with("agent_id", "1")));
+    let of_subagent = laptop.claude_call("home/shop", ("agent", "demo"), "delete_customer");
+    assert!(asks(&of_subagent));
     assert!(asks(&laptop.claude_call(
         "home/shop",
         ("dynamic", "demo"),
@@ -144,7 +145,12 @@ fn arguments_that_another_hook_changes_void_the_receipt_but_not_the_claim() {
 fn a_receipt_answers_only_the_questions_that_the_hook_has_asked() {
     let laptop = hooked();
     let mut wrap = listed(laptop.start("home/shop"));
-    let deletion = laptop.claude_call("home/shop", DEMO, "delete_customer");
+    let unclaimed = |tool| {
+        let mut call = laptop.claude_call("home/shop", DEMO, tool);
+        call.is_of_other_process = true;
+        call
+    };
+    let deletion = unclaimed("delete_customer");
     assert!(matches!(deletion.before(), Verdict::Asks(_)));
     assert_eq!(code(&deletion.send_to(&mut wrap, "delete_customer")), None);
 
@@ -156,9 +162,7 @@ fn a_receipt_answers_only_the_questions_that_the_hook_has_asked() {
         ("hide: [list_customers]", "hidden"),
     ] {
         fs::write(laptop.policy("home/shop"), allowing("")).unwrap();
-        let call = laptop
-            .claude_call("home/shop", DEMO, "list_customers")
-            .with("session_id", denial);
+        let call = unclaimed("list_customers");
         assert_eq!(call.before(), Verdict::Runs);
         fs::write(laptop.policy("home/shop"), allowing(rules)).unwrap();
         assert_eq!(
@@ -203,6 +207,19 @@ fn a_call_that_has_reached_no_wrap_is_masked_and_ends_the_claim() {
     let text = format!("ghp_{}", "aB3dE6gH9".repeat(4));
     let answer = hidden.after(json!({ "content": [{ "type": "text", "text": text }] }));
     assert_eq!(answer["decision"], "block");
+    hidden.before().denial();
+}
+
+#[test]
+fn a_claim_of_codex_lapses_when_its_entry_may_have_been_another_meanwhile() {
+    let laptop = with_crm("hide: [echo]");
+    let mut wrap = start_crm(&laptop);
+    let call = crm_call(&laptop, "list_customers");
+    assert_eq!(call.before(), Verdict::Runs);
+    call.send_to(&mut wrap, "list_customers");
+    let hidden = crm_call(&laptop, "echo");
+    assert_eq!(hidden.before(), Verdict::Runs);
+    laptop.write(CODEX_CONFIG, &laptop.read(CODEX_CONFIG));
     hidden.before().denial();
 }
 
