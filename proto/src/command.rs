@@ -38,7 +38,8 @@ pub use crate::id::NodeId;
 /// 9. A lease follows its node's use of the counter, and a refund under a rolling limit removes the
 ///    date of its own call: [`Command::Refund`].
 /// 10. A window that counts as used up keeps its known count, and opens there. What removed nodes
-///     have used of a counter is one sum. Stored grants may have the keys `extends` and `lifts`.
+///     have used of a counter is one sum. Short rolling limits have allowances. Stored grants may
+///     have the keys `extends` and `lifts`.
 pub const RULES_VERSION: u32 = 10;
 /// Most commands in one batch.
 pub const COMMANDS_MAX: usize = 1_024;

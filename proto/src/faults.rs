@@ -157,10 +157,34 @@ pub enum Fault {
     /// Holder: a call of a rolling limit's last window is not refunded. Caught by: a call that fits
     /// into the span is admitted.
     RefundEndsAtBorder,
+    /// Holder: a counter takes the whole allowance of a rolling limit, although it has spent the
+    /// last one.
+    /// Caught by: charged <= max in every span.
+    SpentUnitsMakeRoom,
+    /// Node: it spends an allowance of a rolling limit for which the last window has kept no
+    /// room.
+    /// Caught by: charged <= max in every span.
+    FirstAllowanceSpent,
+    /// Node: it forgets a rolling counter when its window ends, and so takes it for unused.
+    /// Caught by: charged <= max in every span.
+    LastWindowForgotten,
+    /// Node: it releases the allowance of a rolling limit before it has reported what it has
+    /// spent.
+    /// Caught by: charged <= max in every span.
+    ReleasedUnreported,
+    /// Ledger: a reply offers the allowance of a rolling limit although the carry leaves no room.
+    /// Caught by: charged <= max in every span.
+    AllowanceOfferedWithoutRoom,
+    /// Ledger: allowances of the last window count only for the counters that it has seen.
+    /// Caught by: charged <= max in every span.
+    SilentAllowanceNotCarried,
+    /// Ledger: a last window with counters is said to have left room for a new node.
+    /// Caught by: charged <= max in every span.
+    UsedWindowHasRoom,
 }
 
 impl Fault {
-    pub const ALL: [Fault; 61] = [
+    pub const ALL: [Fault; 68] = [
         Fault::MergeWithoutWindowCheck,
         Fault::RetryGrantsTwice,
         Fault::UncappedGrant,
@@ -222,11 +246,18 @@ impl Fault {
         Fault::RefundTakesOldestDate,
         Fault::RefundTakesNewestDate,
         Fault::RefundEndsAtBorder,
+        Fault::SpentUnitsMakeRoom,
+        Fault::FirstAllowanceSpent,
+        Fault::LastWindowForgotten,
+        Fault::ReleasedUnreported,
+        Fault::AllowanceOfferedWithoutRoom,
+        Fault::SilentAllowanceNotCarried,
+        Fault::UsedWindowHasRoom,
     ];
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Faults(u64);
+pub struct Faults(u128);
 
 impl Faults {
     pub fn with(self, fault: Fault) -> Self {

@@ -16,7 +16,7 @@ use proto::{
     limit::{
         CounterKey, Identity, Window,
         lease::{LeaseRequest, LeaseReturn},
-        ledger::{LeaseStatus, Ledger, NodeSession, Refusal, SpentReport},
+        ledger::{LeaseStatus, Ledger, LimitWindow, NodeSession, Refusal, SpentReport},
     },
 };
 use std::collections::{BTreeMap, BTreeSet};
@@ -409,6 +409,17 @@ impl QuotaAccounts {
         let in_force = in_force.min(own);
         let used_up = self.is_used_up(ask.key, standing.window);
         let half = self.half(ask.key, standing.window);
+        let window = LimitWindow {
+            identity: ask.identity,
+            window: standing.window,
+        };
+        // A reply leaves out the part of a rolling limit's allowance that has no room yet.
+        let allowed = self.allowances.get(&(window, session));
+        let allowed = allowed.filter(|_| self.is_rolling(ask.key));
+        let standing = LeaseStatus {
+            granted_total: (standing.granted_total).max(allowed.map_or(0, |units| (*units).into())),
+            ..*standing
+        };
         let book = self.accounts.entry((ask.key, standing.window)).or_default();
         let line = book.lines.entry(session).or_default();
         let before = *line;

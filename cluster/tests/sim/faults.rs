@@ -26,8 +26,12 @@ const SEEDS: u64 = 20_000;
 const NOTHING_TWICE: &str = "spent + returned + bucket <= granted";
 const ONLY_RETURNS: &str = "only what was returned is credited";
 
+/// These harm only a counter that nobody has used for two windows, which the busy counters here
+/// never are. `proto/tests/slow/spans.rs` catches them.
+const OF_UNUSED_COUNTERS: [Fault; 2] = [Fault::SilentAllowanceNotCarried, Fault::UsedWindowHasRoom];
+
 /// The fault, the disturbances that it needs to do harm, and the invariant that must detect it.
-const TABLE: [(Fault, &[Disturbance], &str); 61] = [
+const TABLE: [(Fault, &[Disturbance], &str); 66] = [
     (
         Fault::ReturnWithoutTaking,
         &[],
@@ -185,6 +189,11 @@ const TABLE: [(Fault, &[Disturbance], &str); 61] = [
     (Fault::RefundTakesOldestDate, &[], FITS_THE_SPAN),
     (Fault::RefundTakesNewestDate, &[], IN_SPAN),
     (Fault::RefundEndsAtBorder, &[], FITS_THE_SPAN),
+    (Fault::SpentUnitsMakeRoom, &[], IN_SPAN),
+    (Fault::FirstAllowanceSpent, &[Disturbance::Restart], IN_SPAN),
+    (Fault::LastWindowForgotten, &[], IN_SPAN),
+    (Fault::ReleasedUnreported, &[], IN_SPAN),
+    (Fault::AllowanceOfferedWithoutRoom, &[], IN_SPAN),
 ];
 
 /// Some invariants are checked in one kind of run only, so the other seeds need not be run.
@@ -206,13 +215,13 @@ fn can_show(plan: &Plan, fault: Fault, invariant: &str) -> bool {
 
 #[test]
 fn every_planted_fault_is_caught_by_the_invariant_that_is_named() {
-    assert_eq!(TABLE.len(), Fault::ALL.len());
+    assert_eq!(TABLE.len() + OF_UNUSED_COUNTERS.len(), Fault::ALL.len());
     let first = super::number("TOLLGATE_SIM_FIRST").unwrap_or(1);
     let mut missed = Vec::new();
     let only = std::env::var("TOLLGATE_SIM_FAULT").ok();
     let is_chosen = |fault: &Fault| {
-        only.as_ref()
-            .is_none_or(|only| *only == format!("{fault:?}"))
+        let is_named = |only: &String| *only == format!("{fault:?}");
+        !OF_UNUSED_COUNTERS.contains(fault) && only.as_ref().is_none_or(is_named)
     };
     assert!(
         Fault::ALL.iter().any(is_chosen),

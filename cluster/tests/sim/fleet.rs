@@ -137,6 +137,10 @@ impl World {
     }
 
     pub fn fleet_refused(&mut self, index: usize, denial: Option<QuotaDenial>) {
+        if self.plan.fleet.is_some_and(|plan| plan.gap_ns < SECOND) {
+            // These agents are far above their limit.
+            return;
+        }
         let is_slow = self
             .counted_fleet(RECOVERY_NS)
             .is_some_and(|plan| plan.command_ns > 0);
@@ -160,7 +164,7 @@ fn few_calls_wait_in_a_fleet_of_any_size() {
         (5, false, false, HALF, 1.0),
         (8, false, false, HALF, 2.0),
         (12, false, false, HALF, 5.0),
-        (8, true, false, HALF, 12.0),
+        (8, true, false, HALF, 2.0),
         (8, false, true, HALF, 4.0),
         (8, true, true, HALF, 4.0),
         (24, false, true, HALF, 4.0),
@@ -186,6 +190,26 @@ fn few_calls_wait_in_a_fleet_of_any_size() {
         }
     }
     assert!(missed.is_empty(), "{}", missed.join("\n"));
+}
+
+#[test]
+fn a_caller_that_never_stops_gets_nearly_all_of_a_rolling_limit_through_one_node() {
+    for nodes in [3, 8] {
+        let plan = FleetPlan {
+            agents: nodes.into(),
+            is_rolling: true,
+            has_affinity: true,
+            gap_ns: 300 * MS,
+            counted_ns: 7 * MINUTE_NS,
+            ..FleetPlan::of(nodes)
+        };
+        let outcome = run_with(plan.plan(), false, |_| {});
+        assert_eq!(outcome.failure, None, "{plan:?}");
+        let allowed = nodes * 30 * (WARM_NS + plan.counted_ns) / MINUTE_NS;
+        let admitted = outcome.figures.counts.of(Scene::Admitted);
+        println!("{admitted} of {allowed} on {nodes} nodes");
+        assert!(admitted * 100 >= allowed * 93, "{admitted} of {allowed}");
+    }
 }
 
 #[test]

@@ -91,6 +91,7 @@ impl Gateway {
                 };
                 rested += 1;
                 fresh.resume(&bucket, &rest, 1, now);
+                fresh.seal(&bucket, self.allowances.heard_ms(), now);
             }
             c.holder = fresh;
             c.bucket = bucket;
@@ -140,9 +141,16 @@ impl Gateway {
             return false;
         };
         let is_ending = |identity| windows.iter().any(|window| window.identity == identity);
-        let mut holders = self.counters.iter().map(|c| &c.holder);
-        if holders.any(|holder| is_ending(holder.subject().identity) && !holder.is_recorded()) {
-            return false;
+        let mut has_report = false;
+        let mut is_permitted = true;
+        for c in &mut self.counters {
+            if is_ending(c.holder.subject().identity) {
+                has_report |= c.holder.seal(&c.bucket, self.allowances.heard_ms(), now);
+                is_permitted &= c.holder.permits_release(&c.bucket);
+            }
+        }
+        if !is_permitted {
+            return has_report;
         }
         self.is_releasing = true;
         let release = Request::Release {
@@ -191,11 +199,11 @@ impl Gateway {
                 at,
                 outcome,
             };
-            let has_allowance = self.allowances.has_any(request.request.identity);
-            for c in self.counters_of(request.request.key) {
+            let counters = self.counters.iter_mut();
+            for c in counters.filter(|c| c.holder.subject().key == request.request.key) {
                 c.holder.handle_response(&c.bucket, request, &response, now);
-                if has_allowance {
-                    c.holder.forgo_renewal();
+                if self.allowances.covers(&c.holder) {
+                    c.holder.rely_on_allowance();
                 }
             }
         }

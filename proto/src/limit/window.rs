@@ -147,9 +147,25 @@ impl Window {
         }
     }
 
-    /// Whether the window is fixed and lasts a minute or less. Only such windows have allowances.
+    /// When the last units of a window stop counting: at its end, or a span later if it rolls.
+    pub fn until_ms(self, id: u64) -> u64 {
+        let end_ms = self.bounds_ms(id).1;
+        end_ms.saturating_add(self.span_ms().unwrap_or(0))
+    }
+
+    /// Whether the window lasts a minute or less. Only such windows have allowances.
     pub fn is_short(self) -> bool {
-        matches!(self, Window::Duration(ms) if ms <= MINUTE_MS)
+        matches!(self, Window::Duration(ms) | Window::Rolling(ms) if ms <= MINUTE_MS)
+    }
+
+    /// Until when a node must remember a counter's totals of a window. They decide how much of the
+    /// next allowance it may spend, which a counter with a `key` never has.
+    pub fn remembered_until_ms(self, id: u64, has_key: bool) -> u64 {
+        if self.is_short() && !has_key {
+            self.until_ms(id)
+        } else {
+            self.bounds_ms(id).1
+        }
     }
 
     /// The most that one node may hold of a counter before a call needs it, and so the most that a

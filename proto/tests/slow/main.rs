@@ -4,3 +4,4 @@
 mod chance;
 mod pair;
 mod review;
+mod spans;

@@ -36,6 +36,11 @@ impl QuotaAccounts {
         now_ms: u64,
     ) -> Result<(), Broken> {
         let how = || format!("{units} for {session:?} in {window:?} at {now_ms}");
+        let key = self.keys_of(window)[0];
+        if self.is_rolling(key) && self.window_of(key, now_ms) > Some(window.window) {
+            // This grants nothing. It says whether the next allowance has room, which the spans check.
+            return Ok(());
+        }
         if let Some(known) = self.allowances.get(&(window, session)) {
             self.scenes.note(Scene::AllowanceRepeated);
             let is_over = self.window_of(self.keys_of(window)[0], now_ms) > Some(window.window);
@@ -161,7 +166,8 @@ impl QuotaAccounts {
     pub(super) fn is_halved(&self, key: CounterKey, window: u64) -> bool {
         let of = self.keys.iter().find(|(k, _, _)| *k == key);
         of.is_some_and(|(_, identity, length)| {
-            let follows = length.id(self.used_up_ms) + 1 == window;
+            let carried = u64::from(length.span_ms().is_some());
+            let follows = length.id(self.used_up_ms) + 1 + carried == window;
             follows && length.is_short() && !self.opened.contains(identity)
         })
     }

@@ -7,8 +7,11 @@
 //!
 //! A holder takes an allowance once for each counter, because it remembers its totals. It forgets
 //! them when the ledger has passed their window, so the same moment ends the allowance here.
+//!
+//! The allowance of a rolling limit is released only after that moment, and always then. Of the next
+//! one, a counter may take as much as it has left unspent: see [`Holder::adopt_allowance`].
 
-use super::{FAILED_NS, LogPosition, MS, until_ns};
+use super::{FAILED_NS, Holder, LogPosition, MS, until_ns};
 #[cfg(feature = "faults")]
 use crate::faults::Faults;
 use crate::{
@@ -34,6 +37,8 @@ pub struct Allowance {
     pub session: NodeSession,
     pub window: u64,
     pub units: u64,
+    /// What the window before has kept for this node in every counter. Only a rolling limit needs it.
+    pub carried: u64,
     /// The window on the boot clock, nanoseconds. It never begins too early or ends too late.
     pub start_ns: u64,
     pub end_ns: u64,
@@ -85,6 +90,8 @@ struct ServedLimit {
     /// The last window that was asked for.
     asked: u64,
     windows: BTreeMap<u64, State>,
+    /// The last window that the ledger has answered for, with the units.
+    answered: (u64, u64),
     #[cfg(feature = "faults")]
     max: u64,
 }
@@ -105,8 +112,27 @@ impl ServedLimit {
             served: 0,
             asked: 0,
             windows: BTreeMap::new(),
+            answered: (0, 0),
             #[cfg(feature = "faults")]
             max: 0,
+        }
+    }
+
+    fn is_rolling(&self) -> bool {
+        self.window.span_ms().is_some()
+    }
+
+    /// When the next window ends that is to be released then. The node must hear of that moment.
+    fn closes_ms(&self, heard_ms: u64) -> Option<u64> {
+        let mut ends = self.windows.keys().map(|id| self.window.bounds_ms(*id).1);
+        ends.find(|end_ms| self.is_rolling() && *end_ms > heard_ms)
+    }
+
+    fn is_to_release(&self, window: u64, state: State, heard_ms: u64) -> bool {
+        if self.is_rolling() {
+            state != State::Asked && self.window.bounds_ms(window).1 <= heard_ms
+        } else {
+            state == State::Ending
         }
     }
 
@@ -201,11 +227,16 @@ impl Allowances {
         (is_remembered && now.boot_ns < allowance.end_ns).then_some(allowance)
     }
 
-    /// Whether the node has an allowance of this limit, for the present window or the next.
-    pub fn has_any(&self, identity: Identity) -> bool {
-        let limit = self.limits.get(&identity);
-        let mut states = limit.into_iter().flat_map(|limit| limit.windows.values());
-        states.any(|state| matches!(state, State::Held(_)))
+    /// Whether a holder can rely on an allowance. Under a fixed limit it is one for the present
+    /// window or the next, and under a rolling limit one for the holder's own window.
+    pub fn covers(&self, holder: &Holder) -> bool {
+        let Some(limit) = self.limits.get(&holder.subject().identity) else {
+            return false;
+        };
+        limit.windows.iter().any(|(window, state)| {
+            matches!(state, State::Held(_))
+                && (!limit.is_rolling() || holder.window() == Some(*window))
+        })
     }
 
     /// Whether the ledger is about to answer for the present window. A lease that it grants before
@@ -228,38 +259,48 @@ impl Allowances {
         let due = self.limits.values().filter_map(|limit| {
             let is_unanswered = limit.windows.values().any(|state| *state == State::Asked);
             let next_ms = limit.next(ledger_ms).map(|(_, from_ms)| from_ms);
-            is_unanswered.then_some(0).or(next_ms)
+            let closes_ms = limit.closes_ms(self.heard_ms);
+            let times = [is_unanswered.then_some(0), next_ms, closes_ms];
+            times.into_iter().flatten().min()
         });
         let pause_ms = (self.request_after_ns.saturating_sub(now.boot_ns)).div_ceil(MS);
         Some(due.min()?.max(ledger_ms.saturating_add(pause_ms)))
     }
 
     /// The request that is due, if there is one. No other is made until it has been answered or has
-    /// failed.
+    /// failed. One without windows only asks for the ledger's time.
     pub fn next_request(&mut self, ledger_ms: u64, now: Now) -> Option<AllowanceRequest> {
         let session = self
             .session
             .filter(|_| now.boot_ns >= self.request_after_ns)?;
         let mut windows = Vec::new();
         let keeps_past = planted!(self, AllowanceOutlivesCounters);
+        let mut needs_time = false;
         self.limits.retain(|identity, limit| {
             let present = limit.window.id(ledger_ms);
-            // An allowance that is forgotten here stays deducted until its window ends.
-            (limit.windows).retain(|window, _| *window >= present || keeps_past);
+            let first = present.saturating_sub(limit.is_rolling().into());
+            // An allowance that is forgotten here stays deducted for as long as its window counts.
+            (limit.windows).retain(|window, _| *window >= first || keeps_past);
             let next = limit.next(ledger_ms);
             if let Some((window, _)) = next.filter(|(_, from_ms)| *from_ms <= ledger_ms) {
+                // The answer for the last window says whether that has left room for this one.
+                if window == present && limit.asked < first && first < present {
+                    limit.windows.insert(first, State::Asked);
+                }
                 limit.asked = window;
                 limit.windows.insert(window, State::Asked);
             }
+            needs_time |=
+                (limit.closes_ms(self.heard_ms)).is_some_and(|end_ms| end_ms <= ledger_ms);
             let asked = (limit.windows.iter()).filter(|(_, state)| **state == State::Asked);
             windows.extend(asked.map(|(window, _)| LimitWindow {
                 identity: *identity,
                 window: *window,
             }));
-            next.is_some() || limit.asked >= present
+            next.is_some() || limit.asked >= first
         });
         windows.truncate(ALLOWANCES_MAX);
-        if windows.is_empty() {
+        if windows.is_empty() && !needs_time {
             return None;
         }
         self.request_after_ns = u64::MAX;
@@ -297,6 +338,15 @@ impl Allowances {
             } else {
                 units
             };
+            let (earlier, earlier_units) =
+                std::mem::replace(&mut limit.answered, (asked.window, units));
+            let carried = if planted!(self, FirstAllowanceSpent) {
+                units
+            } else if earlier.checked_add(1) == Some(asked.window) {
+                earlier_units
+            } else {
+                0
+            };
             if units == 0 {
                 limit.windows.remove(&asked.window);
                 continue;
@@ -308,6 +358,7 @@ impl Allowances {
                 session: request.session,
                 window: asked.window,
                 units,
+                carried,
                 start_ns: now.boot_ns.saturating_add(wait_ns),
                 end_ns: until_ns(request.sent_ns, end_ms.saturating_sub(at.now_ms)),
             };
@@ -330,11 +381,12 @@ impl Allowances {
         }
     }
 
-    /// The allowances that were given up. Ask the ledger to release them once each holder of their
-    /// limits [is recorded](super::Holder::is_recorded), and then call [`Allowances::released`].
+    /// The allowances that are to be released. Ask the ledger for that once each holder of their
+    /// limits [permits it](Holder::permits_release), and then call [`Allowances::released`].
     pub fn ending(&self) -> Option<(NodeSession, Vec<LimitWindow>)> {
         let windows = self.limits.iter().flat_map(|(identity, limit)| {
-            let ending = (limit.windows.iter()).filter(|(_, state)| **state == State::Ending);
+            let ending = (limit.windows.iter())
+                .filter(|(window, state)| limit.is_to_release(**window, **state, self.heard_ms));
             ending.map(|(window, _)| LimitWindow {
                 identity: *identity,
                 window: *window,

@@ -39,6 +39,8 @@ pub struct Holder {
     totals: LeaseTotals,
     /// Only a rolling limit has it.
     last: Option<Box<LastWindow>>,
+    /// A rolling limit spends nothing more of the windows that have ended by this time of the ledger.
+    sealed_ms: u64,
     /// How many counters the node has.
     counters: u32,
     denied: Option<RememberedDenial>,
@@ -99,6 +101,11 @@ struct LeaseTotals {
     is_to_renew: bool,
     /// The units come from an allowance, and the ledger has not confirmed that it knows the counter.
     is_unrecorded: bool,
+    /// Under a rolling limit, the node will release an allowance of this window. What is left at the
+    /// window's end is then not returned, and makes room for the next allowance.
+    keeps_rest: bool,
+    /// That rest, once it has been taken out of the bucket.
+    rest: u64,
     /// Taken out of the bucket and kept for a large call.
     reserved: u64,
     refunded: u64,
@@ -152,6 +159,7 @@ impl Holder {
             round_trip: RoundTrip::default(),
             totals: LeaseTotals::default(),
             last: None,
+            sealed_ms: 0,
             counters: 0,
             denied: None,
             in_flight: None,
@@ -180,7 +188,7 @@ impl Holder {
     }
 
     /// Continues from [`Holder::idle_state`] for a call of this amount, and puts the units that were
-    /// kept into the new bucket. The totals of another session are void.
+    /// kept into the new bucket. The totals of another session are void. Call [`Holder::seal`] next.
     pub fn resume(&mut self, bucket: &Bucket, rest: &IdleState, amount: u64, now: Now) {
         if self.session != Some(rest.session) {
             return;
@@ -198,6 +206,7 @@ impl Holder {
             others: rest.others,
             forgotten: rest.forgotten,
             refunded: rest.refunded,
+            keeps_rest: rest.held > 0 && self.is_rolling(),
             ..LeaseTotals::default()
         };
         self.demand = Demand::resume(amount, rest.size, rest.held, rest.spent());
@@ -383,10 +392,12 @@ impl Holder {
     pub fn spent(&self, bucket: &Bucket) -> u128 {
         let totals = &self.totals;
         let in_hand = u128::from(totals.reserved) + u128::from(bucket.remaining());
-        totals
-            .granted
-            .saturating_sub(totals.returned)
-            .saturating_sub(in_hand)
+        u128::from(totals.out()).saturating_sub(in_hand)
+    }
+
+    /// The window of the present totals.
+    pub fn window(&self) -> Option<u64> {
+        self.totals.window
     }
 
     /// Session, window, granted and returned units, for tests.
@@ -421,8 +432,8 @@ impl Holder {
     }
 
     /// The state to keep for a holder that is not used, or `None` while it has something to do. Keep
-    /// it until the ledger has reported a time after `end_ms`: if it were forgotten earlier, its units could be granted
-    /// twice.
+    /// it until the ledger has passed [`Window::remembered_until_ms`](crate::limit::Window::remembered_until_ms):
+    /// if it were forgotten earlier, its units could be spent twice.
     pub fn idle_state(&self, bucket: &Bucket, now: Now) -> Option<IdleState> {
         let totals = &self.totals;
         let is_valid = |denied: RememberedDenial| denied.is_valid(now.boot_ns);
@@ -435,7 +446,7 @@ impl Holder {
             window: totals.window?,
             end_ms: totals.end_ms,
             end_ns: totals.end_ns,
-            held: bucket.remaining(),
+            held: bucket.remaining().saturating_add(totals.rest),
             size: self.demand.size(),
             granted_total: totals.granted,
             returned_total: totals.returned,
@@ -445,11 +456,13 @@ impl Holder {
         })
     }
 
-    /// Whether the holder may be dropped: nothing was ever granted, or the ledger has reported a time after the
-    /// window's end.
+    /// Whether the holder may be dropped: nothing was ever granted, or the ledger has reported a time
+    /// after which its totals decide nothing.
     pub fn is_expired(&self, heard_ms: u64) -> bool {
         let is_recalled_only = self.totals.end_ns == 0 && planted!(self, RecallForgotten);
-        let past = self.totals.window.is_none() || self.totals.end_ms <= heard_ms;
+        let has_key = self.subject.group.is_some() || planted!(self, LastWindowForgotten);
+        let until_ms = |window| self.subject.window.remembered_until_ms(window, has_key);
+        let past = (self.totals.window).is_none_or(|window| until_ms(window) <= heard_ms);
         let is_done = self.next_window_ns().is_none() && (!self.is_rolling() || self.is_closed());
         (past || is_recalled_only) && self.is_quiet() && is_done
     }

@@ -330,9 +330,9 @@ fn an_allowance_counts_once_and_holds_back_its_release_until_the_ledger_knows_th
     assert!(matches!(node.wait(2, 0), Wait::Admitted(_)));
     node.adopt(5, 1);
     assert_eq!(node.bucket.remaining(), 3);
-    assert!(!node.holder.is_recorded());
+    assert!(!node.holder.permits_release(&node.bucket));
     assert_eq!(node.settles(2_000), (0, 2));
-    assert!(node.holder.is_recorded());
+    assert!(node.holder.permits_release(&node.bucket));
 
     // A response has contained it already.
     let mut node = Node::leased(5);

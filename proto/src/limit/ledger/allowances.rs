@@ -4,10 +4,13 @@
 //! row of a counter when the node first tells the ledger about that counter. Until then it is
 //! *implied*: `deductions.rs` counts it although the counter does not store it. Releasing an
 //! allowance therefore takes one step, however many counters there are.
+//!
+//! The allowance of a rolling limit stays for a second window, as a part of the carry. Its node
+//! releases it once its window is over, and says by that that it has reported all that it has spent.
 
 use super::{
     ALLOWANCE_LEAD_MS_MAX, ALLOWANCE_RULES, FLEET_RULES, Ledger, LimitWindow, NodeSession,
-    ROLLING_RULES, Refusal,
+    ROLLING_RULES, Refusal, UPKEEP_RULES,
     counter::HolderTotals,
     limits::LedgerLimit,
     nodes::{Node, SessionState},
@@ -38,10 +41,10 @@ pub(super) struct GrantedAllowance {
     pub(super) is_released: bool,
 }
 
-/// The end of a window, replicated milliseconds since 1970, and its limit.
+/// When a window's units stop counting, replicated milliseconds since 1970, and its limit.
 pub(super) type WindowKey = (u64, Identity);
 
-/// The allowances of all windows that are not over. Each window has at most one for each node.
+/// The allowances of all windows that still count. Each window has at most one for each node.
 #[derive(Clone, Debug, Default)]
 pub(super) struct AllowanceTable {
     windows: BTreeMap<WindowKey, Vec<GrantedAllowance>>,
@@ -161,8 +164,10 @@ impl Ledger {
     /// after that. Each learns of its allowance when it asks, as after a lost response.
     fn fleet_of_begun_window(&self, wanted: LimitWindow) -> Vec<Node> {
         let is_first = |limit: &&LedgerLimit| {
-            let key = (limit.window.bounds_ms(wanted.window).1, wanted.identity);
+            let key = (limit.window.until_ms(wanted.window), wanted.identity);
+            // A node that never asks never releases either, so a rolling limit would carry its part.
             self.rules >= FLEET_RULES
+                && limit.window.span_ms().is_none()
                 && limit.nodes() >= LARGE_FLEET
                 && limit.window.id(self.now_ms) == wanted.window
                 && self.allowances.of(key).is_empty()
@@ -178,7 +183,7 @@ impl Ledger {
     #[cfg(feature = "faults")]
     pub fn allowed(&self, window: LimitWindow) -> Vec<(NodeSession, u64)> {
         let limit = self.limits.get(window.identity);
-        let key = limit.map(|limit| (limit.window.bounds_ms(window.window).1, window.identity));
+        let key = limit.map(|limit| (limit.window.until_ms(window.window), window.identity));
         let all = key.into_iter().flat_map(|key| self.allowances.of(key));
         let held = all.filter(|allowance| !allowance.is_released);
         held.map(|own| (own.session, own.units)).collect()
@@ -186,8 +191,16 @@ impl Ledger {
 
     fn allow_one(&mut self, node: &Node, wanted: LimitWindow) -> Option<u64> {
         let limit = self.limits.get(wanted.identity)?;
-        let (start_ms, end_ms) = limit.window.bounds_ms(wanted.window);
-        let key = (end_ms, wanted.identity);
+        let is_rolling = limit.window.span_ms().is_some();
+        if is_rolling && self.rules < UPKEEP_RULES {
+            return None;
+        }
+        let start_ms = limit.window.bounds_ms(wanted.window).0;
+        let key = (limit.window.until_ms(wanted.window), wanted.identity);
+        let present = limit.window.id(self.now_ms);
+        if is_rolling && wanted.window.checked_add(1) == Some(present) {
+            return self.room_in_last_window(node, limit, wanted);
+        }
         match self.allowances.of_node(key, node.id) {
             Some(own) if own.session == node.session => return Some(own.as_row().out),
             // A crash loses the allowance. Another one would let a node that crashes again and
@@ -198,7 +211,6 @@ impl Ledger {
             _ => {}
         }
         // Each lease makes a counter, so a window without one has leased nothing of what is granted here.
-        let present = limit.window.id(self.now_ms);
         let is_untouched = self.rules.min(node.rules_max) >= ROLLING_RULES
             && !self.counted.contains(&key)
             || planted!(self, AllowanceForBegunWindow);
@@ -214,7 +226,8 @@ impl Ledger {
             return None;
         }
         let max = limit.max_for(node.slot);
-        let sharers = self.sharers(limit, node.id, (start_ms, wanted.identity), key);
+        let earlier_ms = limit.window.until_ms(wanted.window.saturating_sub(1));
+        let sharers = self.sharers(limit, node.id, (earlier_ms, wanted.identity), key);
         let mut units = (max / 2 / sharers).min(limit.window.ahead_max(max));
         if !planted!(self, AllowancesBeyondHalf) {
             let granted = self.allowances.of(key).iter();
@@ -229,6 +242,24 @@ impl Ledger {
         };
         Arc::make_mut(&mut self.allowances).put(key, allowance);
         Some(allowance.units)
+    }
+
+    /// How much a rolling limit's last window has left for a node in every counter: its allowance.
+    /// If that window has no counter, all that it has spent came from allowances, and those of two
+    /// windows together are at most `max`.
+    fn room_in_last_window(
+        &self,
+        node: &Node,
+        limit: &LedgerLimit,
+        last: LimitWindow,
+    ) -> Option<u64> {
+        let key = (limit.window.until_ms(last.window), last.identity);
+        let own = self.allowances.of_node(key, node.id);
+        let own = own.filter(|own| own.session == node.session && own.units > 0);
+        let is_unused = !self.counted.contains(&key) || planted!(self, UsedWindowHasRoom);
+        let has_room = is_unused && !limit.counts_as_used_up(last.window, self.used_up_ms);
+        own.map(|own| own.units)
+            .or(has_room.then_some(limit.active_max))
     }
 
     /// How many nodes are expected to ask for the next window. They ask one by one, so those of the
@@ -268,7 +299,7 @@ impl Ledger {
             let Some(limit) = self.limits.get(released.identity) else {
                 continue;
             };
-            let key = (limit.window.bounds_ms(released.window).1, released.identity);
+            let key = (limit.window.until_ms(released.window), released.identity);
             let own = self.allowances.of_node(key, node);
             if let Some(own) = own.filter(|own| own.session == session) {
                 self.release_one(key, own);

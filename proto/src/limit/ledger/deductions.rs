@@ -2,11 +2,12 @@
 //! yet, and what a recovery has left unknown. Leases, recalls and operators all read it here.
 
 use super::{
-    ALLOWANCE_RULES, Breakdown, Ledger, NodeSession,
+    ALLOWANCE_RULES, Breakdown, Ledger, NodeSession, UPKEEP_RULES,
     allowances::AllowanceTable,
     counter::{Counter, HolderTotals},
     limits::LedgerLimits,
     nodes::Nodes,
+    rolling::Dates,
 };
 use crate::id::NodeId;
 
@@ -64,7 +65,8 @@ impl<'a> Deductions<'a> {
         counter: &'a Counter,
         end_ms: u64,
     ) -> impl Iterator<Item = HolderTotals> + 'a {
-        let allowances = self.allowances.of((end_ms, counter.identity())).iter();
+        let until_ms = counter.dates().map_or(end_ms, Dates::until_ms);
+        let allowances = self.allowances.of((until_ms, counter.identity())).iter();
         allowances
             .filter(|allowance| allowance.units > 0 && counter.row(allowance.node).is_none())
             .map(|allowance| allowance.as_row())
@@ -85,15 +87,25 @@ impl<'a> Deductions<'a> {
     }
 
     /// A recovery forgets the allowances of the window after those that count as used up. Nodes may
-    /// still spend them, and they are at most half of `max`.
+    /// still spend them, and they are at most half of `max`. A rolling limit carries them into the
+    /// window after that.
     pub(super) fn forgotten(self, counter: &Counter) -> u64 {
         let Some(until_ms) = self.used_up_ms.filter(|_| self.rules >= ALLOWANCE_RULES) else {
             return 0;
         };
         let limit = self.limits.get(counter.identity());
         let limit = limit.filter(|limit| {
-            let follows = limit.window.id(until_ms).checked_add(1) == Some(counter.window);
-            follows && limit.window.is_short() && !limit.is_opened && limit.active_max != u64::MAX
+            let is_rolling = limit.window.span_ms().is_some();
+            let first_open = limit
+                .window
+                .id(until_ms)
+                .checked_add(1 + u64::from(is_rolling));
+            let has_allowances =
+                limit.window.is_short() && (!is_rolling || self.rules >= UPKEEP_RULES);
+            first_open == Some(counter.window)
+                && has_allowances
+                && !limit.is_opened
+                && limit.active_max != u64::MAX
         });
         limit.map_or(0, |limit| limit.active_max / 2)
     }

@@ -44,7 +44,6 @@ impl Ledger {
     /// A node with an allowance keeps its row, without which the allowance would count again. Only
     /// short windows have allowances.
     fn removed_holders(&self, counter: &Counter, end_ms: u64) -> Vec<NodeId> {
-        let end_ms = counter.dates().map_or(end_ms, |dates| dates.end_ms);
         let window = (end_ms, counter.identity());
         let holders = counter.rows().map(|row| row.node);
         holders

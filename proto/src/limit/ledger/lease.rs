@@ -7,7 +7,7 @@ use super::{
     counter::{Counter, HolderTotals},
     deductions::Tally,
     nodes::SessionState,
-    rolling::{Dates, Places, stored_key},
+    rolling::{self, Dates, Places, stored_key},
     table::{EntryIndex, Keys, Wide},
 };
 use crate::{
@@ -22,6 +22,8 @@ struct OpenRow {
     key: CounterKey,
     window: u64,
     end_ms: u64,
+    /// When the window's last units stop counting.
+    until_ms: u64,
     /// `None`: the key has no counter in its present window.
     place: Option<EntryIndex>,
     row: HolderTotals,
@@ -54,6 +56,14 @@ impl OpenRow {
             self.is_changed = true;
         }
     }
+}
+
+/// Which window of a counter a command is about.
+#[derive(Clone, Copy)]
+enum RowWindow {
+    Present(Places),
+    /// The last window of a rolling limit, with its counter if the ledger has one.
+    Last(Option<EntryIndex>),
 }
 
 /// The result of merging a total that a holder sent.
@@ -136,7 +146,7 @@ impl Ledger {
             node,
             request.identity,
             request.key,
-            self.places(request.key),
+            RowWindow::Present(self.places(request.key)),
         )?;
         if open.window != window {
             return Err(Refusal::Conflict);
@@ -153,7 +163,9 @@ impl Ledger {
         let spent = spent_total.filter(|_| is_present && is_newest).unwrap_or(0);
         open.note_spent(spent);
 
-        let mut unseen = open.row.granted().saturating_sub(seen);
+        let withheld = self.withheld(&open, seen, max);
+        let offered = open.row.granted() - u128::from(withheld);
+        let mut unseen = offered.saturating_sub(seen);
         if planted!(self, RetryGrantsTwice) {
             unseen = 0;
         }
@@ -207,16 +219,15 @@ impl Ledger {
         }
         self.store(&open, request.group)?;
 
+        let used = open.used().saturating_sub(withheld);
         let mut end_ms = open.end_ms;
         if let Some(span_ms) = span_ms.filter(|_| available < min && open.used() <= USED_UP / 2) {
-            let missing = open.used().saturating_add(min).saturating_sub(max);
+            let missing = used.saturating_add(min).saturating_sub(max);
             let missing = missing.saturating_sub(open.tally.held).max(1);
-            let Places { present, last } = self.places(open.key);
-            let room_ms = (self.deductions()).room_ms(
-                self.counter_at(present),
-                self.counter_at(last),
-                missing,
-            );
+            let places = self.places(open.key);
+            let last = self.last_window(open.identity, places);
+            let present = self.counter_at(places.present);
+            let room_ms = self.deductions().room_ms(present, last.as_deref(), missing);
             end_ms = room_ms.unwrap_or(end_ms.saturating_add(span_ms));
         } else if available < min && is_next_used_up {
             // After a recovery, a rolling limit stays closed for the window that follows.
@@ -225,15 +236,15 @@ impl Ledger {
         let status = LeaseStatus {
             window: open.window,
             end_ms,
-            granted_total: open.row.granted(),
+            granted_total: open.row.granted() - u128::from(withheld),
             returned_total: open.row.returned.0,
-            used: used_shown(open.used(), max).into(),
+            used: used_shown(used, max).into(),
             remaining: available.saturating_sub(grant),
             ttl_ms: (open.end_ms.saturating_sub(self.now_ms)).min(self.bounds.hold_ms),
             generation: (open.generation.saturating_add(open.carried_generation))
                 .saturating_add(limit_generation),
         };
-        let mut breakdown = open.tally.breakdown(open.used(), max, open.row.spent);
+        let mut breakdown = open.tally.breakdown(used, max, open.row.spent);
         if open.used() > USED_UP / 2 {
             breakdown.lost = max;
         }
@@ -247,6 +258,24 @@ impl Ledger {
         })
     }
 
+    /// The part of a node's allowance that a reply must not offer yet. That of a rolling limit is
+    /// granted without regard to the carry, so a counter may have no room for all of it.
+    fn withheld(&self, open: &OpenRow, seen: u128, max: u64) -> u64 {
+        if open.until_ms == open.end_ms || planted!(self, AllowanceOfferedWithoutRoom) {
+            return 0;
+        }
+        let key = (open.until_ms, open.identity);
+        let own = self.allowances.of_node(key, open.row.node);
+        // A lease beyond the allowance has been granted only where all of that had room.
+        let is_unchecked = own.is_some_and(|own| u128::from(own.units) == open.row.granted());
+        let unseen = (open.row.granted()).saturating_sub(seen.max(open.row.returned.0));
+        if is_unchecked {
+            units(unseen).min(open.used().saturating_sub(max))
+        } else {
+            0
+        }
+    }
+
     /// Records a balance. An error means that the node must send it again.
     fn record(
         &mut self,
@@ -255,12 +284,19 @@ impl Ledger {
         charged_ms: Option<u64>,
     ) -> Result<(), Refusal> {
         let node = self.nodes.check_session(session)?;
-        let mut places = self.places(balance.key);
-        if (self.counter_at(places.last)).is_some_and(|last| last.window == balance.window) {
-            // The balance closes the last window of a rolling limit.
-            places.present = places.last.take();
-        }
-        let mut open = self.open_row(session, node, balance.identity, balance.key, places)?;
+        let places = self.places(balance.key);
+        let last_id = match self.counter_at(places.last) {
+            Some(last) => Some(last.window),
+            None => (self.limits.get(balance.identity))
+                .filter(|limit| limit.window.span_ms().is_some())
+                .and_then(|limit| limit.window.id(self.now_ms).checked_sub(1)),
+        };
+        let window = if last_id == Some(balance.window) {
+            RowWindow::Last(places.last)
+        } else {
+            RowWindow::Present(places)
+        };
+        let mut open = self.open_row(session, node, balance.identity, balance.key, window)?;
         if balance.window > open.window {
             return Err(Refusal::UnknownCounter);
         }
@@ -294,7 +330,8 @@ impl Ledger {
         if counter.window != returned.window && !planted!(self, MergeWithoutWindowCheck) {
             return Ok(());
         }
-        let mut open = self.open_row(session, node, counter.identity(), returned.key, places)?;
+        let window = RowWindow::Present(places);
+        let mut open = self.open_row(session, node, counter.identity(), returned.key, window)?;
         if self.rules < ALLOWANCE_RULES {
             // Earlier releases credit the stored number, also where it is a mark for "used up".
             open.stored = counter.used;
@@ -333,36 +370,44 @@ impl Ledger {
         Ok(())
     }
 
-    /// Reads a session's row of a counter in its present window. The counter need not exist.
+    /// Reads a session's row of a counter. The counter need not exist.
     fn open_row(
         &self,
         session: NodeSession,
         node: NodeId,
         identity: Identity,
         key: CounterKey,
-        places: Places,
+        window: RowWindow,
     ) -> Result<OpenRow, Refusal> {
-        let place = places.present;
+        let (place, last, windows_back) = match window {
+            RowWindow::Present(places) => (places.present, self.last_window(identity, places), 0),
+            RowWindow::Last(place) => (place, None, 1),
+        };
         let unseen;
-        let (counter, end_ms) = match place {
-            Some(place) => self.counters.at(place),
+        let (counter, end_ms, until_ms) = match place.map(|place| self.counters.at(place)) {
+            Some((counter, until_ms)) => {
+                let end_ms = counter.dates().map_or(until_ms, |dates| dates.end_ms);
+                (counter, end_ms, until_ms)
+            }
             None => {
                 let limit = self.limits.get(identity).ok_or(Refusal::Undefined)?;
-                let window = limit.window.id(self.now_ms);
-                let is_used_up = limit.active_max != u64::MAX
-                    && limit.counts_as_used_up(window, self.used_up_ms);
-                unseen = Counter::new(identity, window, if is_used_up { USED_UP } else { 0 });
-                (&unseen, limit.window.bounds_ms(window).1)
+                let id = limit.window.id(self.now_ms).saturating_sub(windows_back);
+                let is_used_up =
+                    limit.active_max != u64::MAX && limit.counts_as_used_up(id, self.used_up_ms);
+                unseen = Counter::new(identity, id, if is_used_up { USED_UP } else { 0 });
+                (
+                    &unseen,
+                    limit.window.bounds_ms(id).1,
+                    limit.window.until_ms(id),
+                )
             }
         };
         if counter.identity() != identity {
             return Err(Refusal::Conflict);
         }
         let deductions = self.deductions();
-        let end_ms = counter.dates().map_or(end_ms, |dates| dates.end_ms);
-        let mut tally = deductions.tally(counter, end_ms, Some(node));
-        let last = self.counter_at(places.last);
-        if let Some(last) = last {
+        let mut tally = deductions.tally(counter, until_ms, Some(node));
+        if let Some(last) = &last {
             let carry = self.carry(last);
             // The nodes of the last window will ask for their part of this one.
             let earlier = last.rows().filter(|row| row.node != node && row.out > 0);
@@ -371,14 +416,25 @@ impl Ledger {
             tally.used = tally.used.saturating_add(carry.used);
             tally.held = tally.held.saturating_add(carry.held);
             tally.lost = tally.lost.saturating_add(carry.lost);
+            // These units must stay deducted in this window, but need no room beside the carry.
+            let others = deductions
+                .implied(counter, until_ms)
+                .filter(|row| row.node != node);
+            let others = others.filter(|row| self.nodes.is_live(row.session));
+            let dormant: u64 = others.map(|row| rolling::dormant(&row, last)).sum();
+            let dormant = dormant.min(carry.used.saturating_sub(carry.held + carry.lost));
+            tally.used = tally.used.saturating_sub(dormant);
+            tally.held = tally.held.saturating_sub(dormant);
+            tally.unused_units = tally.unused_units.saturating_sub(dormant);
         }
-        let (row, allowance) = deductions.own_row(counter, end_ms, node, session);
+        let (row, allowance) = deductions.own_row(counter, until_ms, node, session);
         let stored = (deductions.stored(counter)).saturating_add(allowance.unwrap_or(0));
         Ok(OpenRow {
             identity,
             key,
             window: counter.window,
             end_ms,
+            until_ms,
             place,
             row,
             before: row,
@@ -435,12 +491,12 @@ impl Ledger {
         match open.place {
             Some(place) if open.is_changed => self.counters.edit(place, write),
             None if open.is_changed || open.stored == USED_UP => {
-                if open.end_ms <= self.now_ms {
+                let until_ms = open.until_ms;
+                if until_ms <= self.now_ms {
                     return Err(Refusal::Overflow);
                 }
                 let limit = self.limits.get(open.identity);
                 let dates = limit.and_then(|limit| Dates::of(limit.window, open.window));
-                let until_ms = dates.as_ref().map_or(open.end_ms, Dates::until_ms);
                 self.reserve_room(group, open.end_ms, until_ms)?;
                 let mut counter =
                     Counter::new(open.identity, open.window, open.stored).with_dates(dates);

@@ -3,7 +3,8 @@
 //! Its counter stays in the table for a second window, beside that window's own. What it has used
 //! is then deducted there too, as the *carry*, less the units whose date has left the span. A
 //! unit is dated by the report that shows it as spent, which cannot precede its call. All others
-//! have the date of their window's end, after which no node spends them.
+//! have the date of their window's end, after which no node spends them. They are carried until
+//! their node returns them, or releases its allowance of that window.
 
 use super::{
     Ledger, USED_UP,
@@ -14,7 +15,7 @@ use super::{
 use crate::{
     digest::Digest,
     faulty::planted,
-    limit::{CounterKey, Window},
+    limit::{CounterKey, Identity, Window},
 };
 use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
@@ -130,6 +131,18 @@ pub(super) fn stored_key(key: CounterKey, counter: &Counter) -> CounterKey {
     }
 }
 
+/// The part of an allowance that its node cannot spend without asking, because it has left less than
+/// that of the last window.
+pub(super) fn dormant(allowance: &HolderTotals, last: &Counter) -> u64 {
+    let row = last.row(allowance.node);
+    let row = row.filter(|row| row.session == allowance.session);
+    row.map_or(0, |row| {
+        allowance
+            .out
+            .saturating_sub(row.out.saturating_sub(row.spent))
+    })
+}
+
 fn twin(key: CounterKey) -> CounterKey {
     CounterKey(key.0 ^ 1 << 100)
 }
@@ -158,6 +171,20 @@ impl Ledger {
         Some(self.counters.at(place?).0)
     }
 
+    /// The last window of a rolling counter. Where the ledger has stored none, it is an empty one
+    /// while nodes may have drawn on their allowances without a report.
+    pub(super) fn last_window(
+        &self,
+        identity: Identity,
+        places: Places,
+    ) -> Option<Cow<'_, Counter>> {
+        let stored = self.counter_at(places.last).map(Cow::Borrowed);
+        if planted!(self, SilentAllowanceNotCarried) {
+            return stored;
+        }
+        stored.or_else(|| self.deductions().unseen_last(identity).map(Cow::Owned))
+    }
+
     pub(super) fn carry(&self, last: &Counter) -> Carry {
         let mut carry = self.deductions().carry(last);
         if planted!(self, UnreportedNotCarried) {
@@ -182,18 +209,41 @@ impl Ledger {
 }
 
 impl Deductions<'_> {
+    fn unseen_last(self, identity: Identity) -> Option<Counter> {
+        let window = self.limits.get(identity)?.window;
+        let id = window.id(self.now_ms).checked_sub(1)?;
+        let dates = Dates::of(window, id)?;
+        let mut allowances = self.allowances.of((dates.until_ms(), identity)).iter();
+        let is_open = allowances.any(|allowance| allowance.as_row().out > 0);
+        is_open.then(|| Counter::new(identity, id, 0).with_dates(Some(dates)))
+    }
+
+    /// Whether a row's node has said that it has reported all that it has spent of the last window.
+    fn is_released(self, last: &Counter, dates: &Dates, row: &HolderTotals) -> bool {
+        let key = (dates.until_ms(), last.identity());
+        let own = self.allowances.of_node(key, row.node);
+        own.is_some_and(|own| own.session == row.session && own.is_released)
+    }
+
     fn carry(self, last: &Counter) -> Carry {
         // While the last window counts as used up, so does the present one.
         let used = self.stored(last);
         let Some(dates) = last.dates().filter(|_| used <= USED_UP / 2) else {
             return Carry::default();
         };
+        let implied: u64 = self
+            .implied(last, dates.until_ms())
+            .map(|row| row.out)
+            .sum();
         let mut carry = Carry {
-            used: used.saturating_sub(dates.gone_by(self.now_ms)),
+            used: used.saturating_sub(dates.gone_by(self.now_ms)) + implied,
             ..Carry::default()
         };
-        for row in last.rows() {
-            let (held, lost) = self.unreported(row, dates);
+        for row in self.rows(last, dates.until_ms()) {
+            if self.is_released(last, dates, &row) {
+                carry.used = carry.used.saturating_sub(row.out.saturating_sub(row.spent));
+            }
+            let (held, lost) = self.unreported(last, dates, &row);
             carry.held = carry.held.saturating_add(held);
             carry.lost = carry.lost.saturating_add(lost);
         }
@@ -201,7 +251,10 @@ impl Deductions<'_> {
     }
 
     /// What a node has neither reported nor returned of the last window: as held, and as lost.
-    fn unreported(self, row: &HolderTotals, dates: &Dates) -> (u64, u64) {
+    fn unreported(self, last: &Counter, dates: &Dates, row: &HolderTotals) -> (u64, u64) {
+        if self.is_released(last, dates, row) {
+            return (0, row.lost);
+        }
         let lost = row.lost.saturating_add(row.lost_with(self.nodes));
         let rest = row.out.saturating_sub(row.spent);
         if !self.nodes.is_live(row.session) {
@@ -240,21 +293,32 @@ impl Deductions<'_> {
         last: Option<&Counter>,
     ) -> Option<(Cow<'c, Counter>, u64)> {
         let span_ms = present.or(last)?.dates()?.span_ms;
+        let unseen = present.and_then(|present| self.unseen_last(present.identity()));
+        let last = last.or(unseen.as_ref());
         let carry = last.map(|last| self.carry(last)).unwrap_or_default();
         let mut whole = match (present, last) {
             (Some(present), _) => present.clone(),
             (None, Some(last)) if carry.used > 0 => {
-                Counter::new(last.identity(), last.window.saturating_add(1), 0)
+                let id = last.window.saturating_add(1);
+                Counter::new(last.identity(), id, 0)
+                    .with_dates(Dates::of(Window::Rolling(span_ms), id))
             }
             (None, _) => return None,
         };
         whole.used = self.stored(&whole).saturating_add(carry.used);
         if let Some((last, dates)) = last.and_then(|last| Some((last, last.dates()?))) {
             whole.generation = whole.generation.saturating_add(last.generation);
-            for row in last.rows() {
-                let (_, lost) = self.unreported(row, dates);
+            for row in self.rows(last, dates.until_ms()) {
+                let (_, lost) = self.unreported(last, dates, &row);
                 if lost > 0 {
-                    let known = whole.row(row.node).copied();
+                    // A stored row takes the place of the one that the node's allowance implies.
+                    let implied = self
+                        .implied(&whole, 0)
+                        .find(|implied| implied.node == row.node);
+                    whole.used = whole
+                        .used
+                        .saturating_add(implied.map_or(0, |implied| implied.out));
+                    let known = whole.row(row.node).copied().or(implied);
                     let known = known.unwrap_or(HolderTotals::new(row.node, row.session));
                     let lost = known.lost.saturating_add(lost);
                     whole.put(HolderTotals { lost, ..known });

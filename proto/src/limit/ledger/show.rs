@@ -86,7 +86,7 @@ impl Ledger {
                 let id = window.id(self.now_ms);
                 (
                     Cow::Owned(Counter::new(identity, id, 0)),
-                    window.bounds_ms(id).1,
+                    window.until_ms(id),
                 )
             }
         };

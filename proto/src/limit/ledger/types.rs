@@ -111,8 +111,8 @@ pub const ROLLING_RULES: u32 = 8;
 /// The version of the rules since which leases follow a node's use of a counter, and there is
 /// [`Refund`].
 pub const FLEET_RULES: u32 = 9;
-/// The version of the rules since which an exhausted window opens at its known count, and the rows
-/// of removed nodes are folded into one.
+/// The version of the rules since which an exhausted window opens at its known count, the rows of
+/// removed nodes are folded into one, and rolling limits have allowances.
 pub const UPKEEP_RULES: u32 = 10;
 
 /// Stands for all removed nodes among the holders of a counter.

@@ -1,6 +1,6 @@
-//! Asks the ledger for the node's allowances, and releases those that the node has given up.
+//! Asks the ledger for the node's allowances, and releases those that have ended.
 
-use super::{counter::Counter, lock, state::LimiterState};
+use super::{lock, state::LimiterState};
 use proto::{
     limit::{
         Identity,
@@ -8,7 +8,7 @@ use proto::{
     },
     time::Now,
 };
-use std::{collections::HashSet, time::Duration};
+use std::{collections::HashSet, sync::Arc, time::Duration};
 use tokio::time::{sleep, timeout};
 
 /// How long a call waits for the allowance of its window before it asks for a lease.
@@ -52,7 +52,7 @@ impl LimiterState {
     }
 
     /// Runs until it is dropped.
-    pub(super) async fn keep_allowances(&self) {
+    pub(super) async fn keep_allowances(self: &Arc<Self>) {
         loop {
             let pause = self.tend_allowances().await;
             tokio::select! {
@@ -63,8 +63,7 @@ impl LimiterState {
     }
 
     /// Does what is due. Returns the time until more is; `None`: nothing was served lately.
-    pub(super) async fn tend_allowances(&self) -> Option<Duration> {
-        let is_released = self.release().await;
+    pub(super) async fn tend_allowances(self: &Arc<Self>) -> Option<Duration> {
         let now = (self.clock)();
         let request = lock(&self.allowances).next_request(self.handle.ledger_ms(now), now);
         if let Some(request) = request {
@@ -78,6 +77,7 @@ impl LimiterState {
             }
             self.allowances_answered.notify_waiters();
         }
+        let is_released = self.release().await;
         let now = (self.clock)();
         let ledger_ms = self.handle.ledger_ms(now);
         let due_ms = lock(&self.allowances).due_ms(ledger_ms, now);
@@ -86,20 +86,28 @@ impl LimiterState {
         Some(pauses.into_iter().flatten().min()?.min(SLEEP_MAX))
     }
 
-    /// Releases allowances that were given up. Returns whether none is left.
-    async fn release(&self) -> bool {
+    /// Releases allowances that have ended. Returns whether none is left.
+    async fn release(self: &Arc<Self>) -> bool {
         let Some((session, windows)) = lock(&self.allowances).ending() else {
             return true;
         };
         // No counter draws on them any more, and one that has done so stays active until the ledger
         // has recorded it. So none is missed here.
         let limits: HashSet<Identity> = windows.iter().map(|window| window.identity).collect();
-        let is_unrecorded = |counter: &Counter| {
-            let rate = counter.as_rate();
-            limits.contains(&counter.limit.identity)
-                && rate.is_some_and(|rate| !rate.lock().holder.is_recorded())
-        };
-        let is_safe = !self.counters.iter().any(|counter| is_unrecorded(&counter));
+        let heard_ms = self.heard_ms();
+        let now = (self.clock)();
+        let mut is_safe = true;
+        for counter in self.active(|counter| limits.contains(&counter.limit.identity)) {
+            let Some(rate) = counter.as_rate() else {
+                continue;
+            };
+            let mut inner = rate.lock();
+            if inner.holder.seal(&rate.bucket, heard_ms, now) {
+                self.pump(&counter, rate, &mut inner, now);
+            }
+            is_safe &= inner.holder.permits_release(&rate.bucket);
+        }
+        self.send_outbox();
         if is_safe && self.handle.release(session, windows.clone()).await.is_ok() {
             lock(&self.allowances).released(session, &windows);
         }

@@ -40,7 +40,7 @@ pub(super) struct IdleCounters {
 struct Shard {
     session: Option<NodeSession>,
     counters: HashMap<Key, Record, Hasher>,
-    /// No window of these counters ends earlier, so a sweep need not read them until then.
+    /// None of these counters can be forgotten earlier, so a sweep need not read them until then.
     first_end_ms: u64,
 }
 
@@ -92,7 +92,7 @@ impl IdleCounters {
             share: share.another(),
             bytes: write(names, rest),
         };
-        shard.first_end_ms = shard.first_end_ms.min(record.end_of(rest.window));
+        shard.first_end_ms = shard.first_end_ms.min(record.until_ms());
         shard.counters.insert(halves(key), record);
         true
     }
@@ -166,7 +166,7 @@ impl IdleCounters {
             let before = shard.counters.len();
             let mut first_end_ms = u64::MAX;
             shard.counters.retain(|_, record| {
-                let end_ms = record.end_ms();
+                let end_ms = record.until_ms();
                 if end_ms > ledger_ms {
                     first_end_ms = first_end_ms.min(end_ms);
                 }
@@ -236,9 +236,13 @@ impl Record {
         })
     }
 
-    fn end_ms(&self) -> u64 {
+    /// Until when the counter must be remembered.
+    fn until_ms(&self) -> u64 {
         let window = read(&mut &*self.bytes).and_then(|window| u64::try_from(window).ok());
-        window.map_or(0, |window| self.end_of(window))
+        match (self.limit.kind, window) {
+            (Kind::Rate(length), Some(id)) => length.remembered_until_ms(id, self.limit.has_key),
+            (Kind::Rate(_) | Kind::InFlight, _) => 0,
+        }
     }
 
     fn end_of(&self, window: u64) -> u64 {

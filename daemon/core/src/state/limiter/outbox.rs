@@ -104,11 +104,12 @@ impl Exchange {
         let Some(counter) = shared.active_counter(request.request.key) else {
             return;
         };
-        let has_allowance = lock(&shared.allowances).has_any(counter.limit.identity);
         shared.update(&counter, now, |holder, bucket| {
             holder.handle_response(bucket, request, response, now);
-            if has_allowance || counter.limit.has_key {
+            if counter.limit.has_key {
                 holder.forgo_renewal();
+            } else if lock(&shared.allowances).covers(holder) {
+                holder.rely_on_allowance();
             }
         });
     }
@@ -122,8 +123,7 @@ impl Exchange {
             return;
         };
         // Once its units no longer count, a balance is needless even if its limit is unknown.
-        let end_ms = || window.bounds_ms(balance.window).1 + window.span_ms().unwrap_or(0);
-        if !is_recorded && at.now_ms < end_ms() {
+        if !is_recorded && at.now_ms < window.until_ms(balance.window) {
             return;
         }
         (rate.lock().holder).balance_recorded(self.message.session, balance);

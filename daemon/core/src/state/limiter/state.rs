@@ -302,7 +302,11 @@ impl LimiterState {
         let state = self.new_state(known.key, &limit);
         if let State::Rate(rate) = &state {
             let amount = charge.map_or(0, |charge| charge.amount);
-            (rate.lock().holder).resume(&rate.bucket, &known.totals, amount, now);
+            let holder = &mut rate.lock().holder;
+            holder.resume(&rate.bucket, &known.totals, amount, now);
+            if limit.is_rolling() {
+                holder.seal(&rate.bucket, self.heard_ms(), now);
+            }
         }
         let names = known.names.or_else(|| charge.map(CounterLabels::of));
         Counter::new(known.key, limit, names, share, state, self.timers.clone())

@@ -30,7 +30,7 @@ impl Holder {
         let excess_ns = is_excess.then_some(self.retry_until_ns);
         let idle_ns = (self.subject.is_read).then(|| self.idle_at_ns().max(self.retry_until_ns));
         let expiry_ns = (totals.deadline_ns < totals.end_ns).then_some(totals.deadline_ns);
-        let closing_ns = self.is_rolling().then(|| self.kept_until_ns());
+        let closing_ns = (self.is_rolling() && !totals.keeps_rest).then(|| self.kept_until_ns());
         [excess_ns, idle_ns, expiry_ns, closing_ns]
             .into_iter()
             .flatten()
@@ -58,7 +58,7 @@ impl Holder {
         if taken > 0 {
             totals.returned = totals.returned.saturating_add(taken);
             // Units that were refunded after the last report are among them.
-            let spent = units(totals.granted.saturating_sub(totals.returned));
+            let spent = totals.out();
             totals.reported = totals.reported.min(spent);
             totals.claimed = totals.claimed.min(spent);
         }
@@ -77,11 +77,16 @@ impl Holder {
         self.balance_pause_ns = RESEND_NS.0;
     }
 
-    /// Whether the ledger knows that this counter has drawn on an allowance, if it has. Until then
-    /// the allowance must not be released. A holder that has moved on to the next allowance is
-    /// recorded only when the ledger has left the earlier window too.
-    pub fn is_recorded(&self) -> bool {
-        !self.totals.is_unrecorded || planted!(self, ReleasedUnrecorded)
+    /// Whether the node's allowances may be released, as far as this counter is concerned. Under a
+    /// fixed limit the ledger must know that it has drawn on them. Under a rolling limit it must
+    /// know all that was spent of the windows that [are sealed](Holder::seal).
+    pub fn permits_release(&self, bucket: &Bucket) -> bool {
+        if self.is_rolling() {
+            let is_owed = self.is_sealed() && self.owes_balance(bucket);
+            !is_owed && self.closing_due_ns().is_none() || planted!(self, ReleasedUnreported)
+        } else {
+            !self.totals.is_unrecorded || planted!(self, ReleasedUnrecorded)
+        }
     }
 
     /// Whether the ledger has yet to confirm something that the holder has done.
@@ -175,9 +180,9 @@ impl Holder {
 }
 
 impl LeaseTotals {
-    /// The units that were granted and not returned.
+    /// The units that are spent or can still be.
     pub(super) fn out(&self) -> u64 {
-        units(self.granted.saturating_sub(self.returned))
+        units(self.granted.saturating_sub(self.returned)).saturating_sub(self.rest)
     }
 
     /// Whether the ledger has yet to confirm something, if this many units are spent.

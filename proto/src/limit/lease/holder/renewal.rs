@@ -16,11 +16,17 @@ const SPREAD_COUNTER_NS: u64 = 100_000;
 const SPREAD_TICKS: u64 = 1_500;
 
 impl Holder {
-    /// Keeps the lease that the last response has brought from being renewed. This is for a node
-    /// that has allowances, and for a limit with a `key`, where a renewal would take the place of a
-    /// new value.
+    /// Keeps the lease that the last response has brought from being renewed. This is for a limit
+    /// with a `key`, where a renewal would take the place of a new value.
     pub fn forgo_renewal(&mut self) {
         self.totals.is_to_renew = false;
+    }
+
+    /// The node has [an allowance for this holder](crate::limit::lease::Allowances::covers), with
+    /// which the next window will begin.
+    pub fn rely_on_allowance(&mut self) {
+        self.forgo_renewal();
+        self.totals.keeps_rest = self.is_rolling();
     }
 
     /// Sets how many counters the node has.

@@ -96,6 +96,9 @@ impl Holder {
 
     /// Takes the node's allowance for this counter, for a call of this amount. The totals make sure
     /// that it counts once, however often it is offered and whatever the ledger has said before.
+    ///
+    /// Under a rolling limit, the counter takes only as much as it has left unspent in the window
+    /// before. The ledger has deducted those units there, so the span has room for them.
     pub fn adopt_allowance(
         &mut self,
         bucket: &Bucket,
@@ -103,13 +106,19 @@ impl Holder {
         amount: u64,
         now: Now,
     ) {
+        let earlier = self.totals.window;
         if self.session != Some(allowance.session)
             || !self.enter_window(bucket, allowance.window, 0)
         {
             return;
         }
+        self.rely_on_allowance();
         self.demand.amount = amount;
-        if u128::from(allowance.units) > self.totals.granted {
+        let mut units = allowance.units;
+        if self.is_rolling() {
+            units = units.min(self.room_for(allowance, earlier));
+        }
+        if u128::from(units) > self.totals.granted {
             if !self.owes_balance(bucket) {
                 self.defer_report(now);
             }
@@ -117,7 +126,12 @@ impl Holder {
             self.demand.raise(allowance.units);
         }
         self.extend(bucket, allowance.end_ns, allowance.end_ns);
-        self.receive(bucket, allowance.units.into(), now);
+        self.receive(bucket, units.into(), now);
+        if earlier != Some(allowance.window) && self.has_outgrown(allowance) {
+            // The counter may be near its limit, where other nodes need what this one cannot spend.
+            let dormant = self.take_fresh(allowance.units.into());
+            self.totals.returned = self.totals.returned.saturating_add(dormant.into());
+        }
     }
 
     /// Adds what the ledger granted, before anything else of a response is read.
@@ -242,6 +256,9 @@ impl Holder {
 
     /// Postpones the ends of the lease and of the window, if these are later.
     fn extend(&mut self, bucket: &Bucket, deadline_ns: u64, end_ns: u64) {
+        if self.is_sealed() {
+            return;
+        }
         let totals = &mut self.totals;
         totals.end_ns = totals.end_ns.max(end_ns);
         totals.deadline_ns = totals.deadline_ns.max(deadline_ns);
@@ -398,6 +415,7 @@ impl Holder {
         let window = self.totals.window.unwrap_or_default();
         self.totals = LeaseTotals::default();
         self.last = None;
+        self.sealed_ms = 0;
         bucket.install(
             Span {
                 window,

@@ -1,12 +1,15 @@
 //! What a holder does only for a rolling limit. The ledger dates units by the holder's reports, and
 //! carries into the next window whatever the holder has neither reported nor returned.
+//!
+//! Without an allowance, a holder returns its rest when a window ends. With one it keeps that rest,
+//! and one release tells the ledger for all counters that no rest has been spent.
 
 use super::{Holder, LeaseTotals};
 use crate::{
     faulty::planted,
     limit::{
         bucket::{Bucket, Ticket},
-        lease::{Effect, MS, REPORT_TICK_NS, RESEND_NS},
+        lease::{Allowance, Effect, MS, REPORT_TICK_NS, RESEND_NS, units},
     },
     time::Now,
 };
@@ -82,9 +85,66 @@ impl Holder {
         true
     }
 
+    /// The node has heard that the ledger has reached this time. Nothing more is spent of the
+    /// windows that have ended by then, whatever the node's own clock says. Returns whether that has
+    /// ended the holder's window, whose report is due then.
+    pub fn seal(&mut self, bucket: &Bucket, heard_ms: u64, now: Now) -> bool {
+        let was_sealed = self.is_sealed();
+        self.sealed_ms = self.sealed_ms.max(heard_ms);
+        if was_sealed || !self.is_sealed() {
+            return false;
+        }
+        self.set_rest_aside(bucket);
+        self.totals.deadline_ns = 0;
+        self.totals.end_ns = 0;
+        self.report_now(now);
+        true
+    }
+
+    pub(super) fn is_sealed(&self) -> bool {
+        self.is_rolling() && self.totals.window.is_some() && self.totals.end_ms <= self.sealed_ms
+    }
+
+    fn set_rest_aside(&mut self, bucket: &Bucket) {
+        bucket.set_low(0);
+        let totals = &mut self.totals;
+        let unspent = bucket
+            .drain()
+            .saturating_add(std::mem::take(&mut totals.reserved));
+        totals.rest = totals.rest.saturating_add(unspent);
+    }
+
+    /// What the ledger has deducted for this counter in the window before an allowance's, and the
+    /// node has neither spent nor returned. The holder has just come from the window `earlier`.
+    pub(super) fn room_for(&self, allowance: &Allowance, earlier: Option<u64>) -> u64 {
+        if earlier == Some(allowance.window) {
+            // The counter has taken its part, or the ledger has said how much fits.
+            return 0;
+        }
+        let is_previous =
+            |last: &&LastWindow| last.totals.window == allowance.window.checked_sub(1);
+        match self.last.as_deref().filter(is_previous) {
+            Some(LastWindow { totals, .. }) if !planted!(self, SpentUnitsMakeRoom) => {
+                let untaken = allowance.carried.saturating_sub(units(totals.granted));
+                untaken.saturating_add(totals.rest)
+            }
+            Some(_) | None => allowance.carried,
+        }
+    }
+
+    /// Whether the counter's last window has needed more than such an allowance.
+    pub(super) fn has_outgrown(&self, allowance: &Allowance) -> bool {
+        let last = self.last.as_deref();
+        last.is_some_and(|last| last.totals.granted > allowance.units.into())
+    }
+
     /// Keeps the totals of a window that the holder is about to leave.
     pub(super) fn close_window(&mut self, bucket: &Bucket) {
-        self.take_back(bucket);
+        if self.totals.keeps_rest {
+            self.set_rest_aside(bucket);
+        } else {
+            self.take_back(bucket);
+        }
         // The closing balance reports every ticket of the window.
         self.totals.claims = u64::MAX;
         let last = LastWindow {
@@ -111,8 +171,9 @@ impl Holder {
         self.balance_effect(&totals, spent_total)
     }
 
-    /// Whether the ledger would carry nothing that the holder has not spent.
+    /// Whether the ledger would carry nothing that the holder has not spent, or needs only a
+    /// release for that.
     pub(super) fn is_closed(&self) -> bool {
-        !self.totals.owes(self.totals.out())
+        self.totals.keeps_rest || !self.totals.owes(self.totals.out())
     }
 }
