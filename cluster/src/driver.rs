@@ -30,7 +30,7 @@ use crate::{
     replica::{Effects, Stop},
     snapshot_file,
     transport::{Event, Incoming, Transport, Unsent},
-    wire::{LogPosition, Push, RULES_MIN, Request, Response},
+    wire::{LogPosition, Push, Request, Response, rules_required},
 };
 use members::{MemberList, WARN_NS};
 use platform::{clock, simulated::ClockBrake};
@@ -39,7 +39,12 @@ use raft::eraftpb::{Message, MessageType};
 use refusal::RefusalLog;
 use startup::Startup;
 use states::Job;
-use std::{collections::HashMap, path::PathBuf, sync::Arc, time::Duration};
+use std::{
+    collections::HashMap,
+    path::PathBuf,
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
 use tokio::sync::{mpsc, oneshot};
 
 /// Most inputs of one kind that are taken before effects are performed.
@@ -269,10 +274,11 @@ impl Driver {
     fn handle_event(&mut self, event: Event, now: Now) {
         if let Event::Request { from, request, .. } = &event {
             self.refuse_if_removed(*from);
-            if matches!(request, Request::Hello { rules_max, .. } if *rules_max < RULES_MIN) {
+            let required = rules_required(self.shared.rules_version.load(Ordering::Acquire));
+            if matches!(request, Request::Hello { rules_max, .. } if *rules_max < required) {
                 let name = self.members.name(*from);
                 let mistake = format!(
-                    "{name} is refused, because its release is older than 0.4.0: upgrade it"
+                    "{name} is refused, because its release is too old for this cluster: upgrade it"
                 );
                 self.log_mistake(&mistake, now);
             }

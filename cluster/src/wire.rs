@@ -31,6 +31,12 @@ pub const RETURNS_MAX: usize = 512;
 /// The rules of 0.4.0. A leader refuses a node that knows only earlier ones, and a node serves only
 /// once its cluster applies these. Logs and snapshots of earlier rules are still read.
 pub const RULES_MIN: u32 = 9;
+
+/// The rules that a node must know to serve in a cluster that applies these. Under rules 10, a node
+/// of rules 9 would count short limits apart from the others.
+pub fn rules_required(applied: u32) -> u32 {
+    applied.clamp(RULES_MIN, proto::limit::ledger::UPKEEP_RULES)
+}
 /// The version of the rules since which there are approvals, the vault and the history of policies.
 pub const CONSOLE_RULES: u32 = 5;
 /// The version of the rules since which approvals have details, several resources change at once, and departures and

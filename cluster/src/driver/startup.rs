@@ -1,4 +1,5 @@
-//! What a node waits for after its start. It asks for the leader's status until that is nothing.
+//! What a node waits for after its start. It asks for the leader's status until that is nothing,
+//! and from then on now and then, until the cluster has the node's own rules.
 
 use super::{Driver, Waiter};
 use crate::{
@@ -6,12 +7,13 @@ use crate::{
     wire::{RULES_MIN, Request, Response, Status},
 };
 use proto::{
-    command::{NodeId, Role},
+    command::{NodeId, RULES_VERSION, Role},
     time::Now,
 };
 use std::sync::atomic::Ordering;
 
 const PAUSE_NS: u64 = 50_000_000;
+const UPGRADE_PAUSE_NS: u64 = 2_000_000_000;
 
 #[derive(Debug)]
 pub(super) struct Startup {
@@ -69,10 +71,15 @@ impl Driver {
                 |node| (self.transport.iter()).any(|all| all.is_connected_both_ways(node));
             match awaited_by(self.shared.info.node, &status, is_connected) {
                 Some(awaited) => self.startup.awaited = awaited,
-                None => return self.startup.index = Some(status.applied),
+                None => self.startup.index = self.startup.index.or(Some(status.applied)),
             }
         }
-        self.startup.due_ns = Some(now.boot_ns.saturating_add(PAUSE_NS));
+        let is_upgrading = self.shared.rules_version.load(Ordering::Acquire) < RULES_VERSION;
+        let pause_ns = match self.startup.index {
+            None => Some(PAUSE_NS),
+            Some(_) => is_upgrading.then_some(UPGRADE_PAUSE_NS),
+        };
+        self.startup.due_ns = pause_ns.map(|pause_ns| now.boot_ns.saturating_add(pause_ns));
     }
 
     fn log_old_voter(&mut self, status: &Status, now: Now) {

@@ -13,7 +13,7 @@ use crate::{
     codec,
     machine::MemberEntry,
     membership::{self, MembershipView, Step},
-    wire::{Operate, ROWS_MAX, RULES_MIN, Request, Response},
+    wire::{Operate, ROWS_MAX, Request, Response},
 };
 #[cfg(feature = "faults")]
 use proto::faults::Fault;
@@ -48,6 +48,7 @@ impl Replica {
         if self.leadership.take().is_some() {
             self.clock.deposed();
             self.too_old.clear();
+            self.mixed_until_ms = None;
             let leader = self.leader().filter(|leader| *leader != self.settings.node);
             for requester in self.proposals.take_in_flight() {
                 self.respond(requester, Response::Unknown);
@@ -244,26 +245,6 @@ impl Replica {
                 self.enqueue_for_session(session, requester, vec![report], now);
             }
         }
-    }
-
-    /// Whether a request comes from a release that is too old, or needs rules that some voter
-    /// lacks. This is no part of [`Machine::apply`](crate::machine::Machine::apply), where it would
-    /// change what old logs compute.
-    fn refuses_for_rules(&mut self, node: NodeId, request: &Request) -> bool {
-        if let Request::Hello { rules_max, .. } = request {
-            self.too_old.remove(&node);
-            self.too_old
-                .extend((*rules_max < RULES_MIN).then_some((node, *rules_max)));
-            return *rules_max < RULES_MIN;
-        }
-        request.rules_min() > self.machine.rules_version()
-            || (1..request.rules_min()).contains(&self.announced_rules(node))
-    }
-
-    /// The highest rules that a node has announced; 0 if none.
-    pub(super) fn announced_rules(&self, node: NodeId) -> u32 {
-        let refused = self.too_old.get(&node).copied();
-        refused.unwrap_or_else(|| self.machine.rules_max_of(node))
     }
 
     fn operate(&mut self, requester: Requester, operate: Operate, now: Now) {
@@ -510,6 +491,8 @@ impl Replica {
             // A voter with a trusted clock can continue, while this one would have to wait for the operator.
             self.raft.transfer_leader(target.0);
         }
+        let rules = self.next_rules(now);
+        let rules = rules.map(|version| Command::SetRules { version });
         let machine = &self.machine;
         self.last_contact_ns
             .retain(|node, _| machine.member(*node).is_some());
@@ -523,9 +506,6 @@ impl Replica {
         };
         let over = machine.members().filter(let_go);
         let over = over.map(|(node, _)| Command::Member(Member::Remove { node }));
-        let version = self.settings.rules_max;
-        let is_newer = version > machine.rules_version() && machine.may_set_rules(version);
-        let rules = is_newer.then_some(Command::SetRules { version });
         let commands = rules.into_iter().chain(gone).chain(over);
         let commands: Vec<Command> = commands.take(COMMANDS_MAX).collect();
         if !commands.is_empty() && !self.proposals.has_own_commands() {

@@ -114,19 +114,24 @@ impl LedgerFacts {
     }
 }
 
-/// The trouble with a member of a release before 0.4.0. One that has ended hinders nothing, unless
+/// The trouble with a member whose release is too old. One that has ended hinders nothing, unless
 /// it is a voter that keeps the cluster's rules from being raised.
 fn too_old(member: &wire::MemberStatus, status: &wire::Status) -> Option<Trouble> {
     let holds_rules_back = member.role == Role::Voter && status.rules_version < wire::RULES_MIN;
     let effect = match member.rules_max {
-        wire::RULES_MIN.. => return None,
+        known if known >= wire::rules_required(status.rules_version) => return None,
         _ if holds_rules_back => "so no newer node serves",
         1.. if member.reachable => "and is refused",
         _ => return None,
     };
     let name = &member.name;
+    let release = if member.rules_max < wire::RULES_MIN {
+        "a release before 0.4.0"
+    } else {
+        "release 0.4.0"
+    };
     Some(troubles::OLD_NODE.with(format!(
-        "{name} has a release before 0.4.0, {effect}: upgrade it, or run `tollgate cluster remove {name}`"
+        "{name} has {release}, {effect}: upgrade it, or run `tollgate cluster remove {name}`"
     )))
 }
 

@@ -36,7 +36,7 @@ pub(super) fn objection<'m>(
         )),
         None => (rules_version < EXCEPTION_RULES).then(|| {
             format!(
-                "exceptions need rules {EXCEPTION_RULES}, and the cluster has rules {rules_version}: try again once every voter is upgraded"
+                "exceptions need rules {EXCEPTION_RULES}, and the cluster has rules {rules_version}: try again a minute after every node is upgraded"
             )
         }),
     }

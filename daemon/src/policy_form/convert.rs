@@ -121,7 +121,14 @@ fn rules(steps: &[Step], instead_of: &[String]) -> Node {
 fn limit(limit: &Limit) -> Vec<(&'static str, Node)> {
     let mut keys = vec![("counter", text(&limit.counter))];
     if let Kind::Rate(window) = limit.kind {
-        keys.push(("window", text(window.name())));
+        let length = window.span_ms().map_or(window, Window::Duration);
+        keys.push(("window", text(length.name())));
+        if window.span_ms().is_some() != window.is_short() {
+            keys.push((
+                "rolling",
+                value::node(Value::Bool(window.span_ms().is_some())),
+            ));
+        }
     }
     keys.extend(limit.max.map(|max| ("max", number(limit.scale.show(max)))));
     if limit.scope != Scope::Grant {

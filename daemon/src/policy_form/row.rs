@@ -175,27 +175,37 @@ impl Limit {
         }
     }
 
-    /// The value of the key `window`, and that of `rolling`.
-    pub(super) fn written_window(&self) -> (&str, bool) {
-        let length = self.window.strip_prefix("rolling ");
-        (length.unwrap_or(&self.window), length.is_some())
+    /// The value of the key `window`, and that of `rolling` unless it is the window's default.
+    pub(super) fn written_window(&self) -> (&str, Option<bool>) {
+        let rolling = self.window.strip_prefix("rolling ");
+        let length = rolling.unwrap_or(&self.window);
+        let is_rolling = Some(rolling.is_some());
+        (
+            length,
+            is_rolling.filter(|rolls| *rolls != rolls_by_default(length)),
+        )
     }
 
     /// None for a limit on calls in flight.
     fn read(index: usize, limit: &Node) -> Option<Self> {
-        let is_rolling = limit
-            .field("rolling")
-            .is_some_and(|own| proto::doc::from_node(own).unwrap_or(false));
+        let window = scalar(limit.field("window"))?;
+        let written = limit.field("rolling");
+        let written = written.and_then(|value| proto::doc::from_node(value).ok());
+        let is_rolling = written.unwrap_or_else(|| rolls_by_default(&window));
         let rolling = if is_rolling { "rolling " } else { "" };
         Some(Self {
             index: Some(index),
             amount: scalar(limit.field("increment_from")).unwrap_or_default(),
             max: scalar(limit.field("max"))?,
-            window: format!("{rolling}{}", scalar(limit.field("window"))?),
+            window: format!("{rolling}{window}"),
             wait: scalar(limit.field("wait")).unwrap_or_default(),
             scope: scalar(limit.field("scope")).map_or("grant".into(), |s| s.to_lowercase()),
         })
     }
+}
+
+fn rolls_by_default(window: &str) -> bool {
+    proto::policy::dialect::written_window(window).is_ok_and(proto::limit::Window::is_short)
 }
 
 impl Rule {

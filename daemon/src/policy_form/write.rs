@@ -250,7 +250,7 @@ fn has_only(entry: Option<&Node>, list: &str, index: Option<usize>, keys: &[&str
 fn is_plain_limit(limit: &Limit, entry: Option<&Node>) -> bool {
     let is_as_offered = Limit {
         index: limit.index,
-        ..Limit::new(30, "minute")
+        ..Limit::new(30, "rolling minute")
     } == *limit;
     is_as_offered
         && has_only(
@@ -291,7 +291,7 @@ fn switch(row: &mut Row, entry: Option<&Node>) {
         }
     });
     match action {
-        Action::Limit if row.limits.is_empty() => row.limits.push(Limit::new(30, "minute")),
+        Action::Limit if row.limits.is_empty() => row.limits.push(Limit::new(30, "rolling minute")),
         Action::Approve if row.rules.iter().all(|rule| rule.effect != Effect::Approve) => {
             row.rules.push(Rule::new(Effect::Approve, Vec::new()));
         }
@@ -391,14 +391,17 @@ impl<'a> Writer<'a> {
         if old.max != new.max {
             text.set(&path("max"), row::number(&new.max).map_err(of_row)?)?;
         }
-        let [(was, was_rolling), (window, is_rolling)] = [old, new].map(Limit::written_window);
+        let [(was, was_rolling), (window, rolling)] = [old, new].map(Limit::written_window);
         if was != window {
             text.set(&path("window"), value::text(window))?;
         }
-        if is_rolling && !was_rolling {
-            text.set(&path("rolling"), value::node(proto::doc::Value::Bool(true)))?;
-        } else if was_rolling && !is_rolling {
-            text.remove(&path("rolling"))?;
+        if (was, was_rolling) != (window, rolling) {
+            // The text may say what was the default, which the new window may not have.
+            let is_rolling = proto::doc::Value::Bool(new.window != window);
+            text.set(&path("rolling"), value::node(is_rolling))?;
+            if rolling.is_none() {
+                text.remove(&path("rolling"))?;
+            }
         }
         match new.wait.as_str() {
             wait if wait == old.wait => {}
@@ -532,13 +535,13 @@ fn free_counter_name(limits: &[Node], word: &str) -> String {
 }
 
 fn limit_node(limit: &Limit, counter: &str) -> Result<Node, String> {
-    let (window, is_rolling) = limit.written_window();
+    let (window, rolling) = limit.written_window();
     let mut entries = vec![
         ("counter", value::text(counter)),
         ("window", value::text(window)),
         ("max", row::number(&limit.max)?),
     ];
-    entries.extend(is_rolling.then(|| ("rolling", value::node(proto::doc::Value::Bool(true)))));
+    entries.extend(rolling.map(|rolls| ("rolling", value::node(proto::doc::Value::Bool(rolls)))));
     if !limit.wait.is_empty() {
         entries.push(("wait", value::text(&limit.wait)));
     }

@@ -91,13 +91,16 @@ pub(super) fn overall(keys: &[LimitKey], max: u64, guard_ms: u64) -> (Verdict, S
         let finding = format!("OVER: {over} windows admitted more than {max}, up to {most}.");
         (Verdict::Over, finding)
     } else if short > 0 {
-        let finding =
-            format!("SHORT: {short} windows admitted fewer than {max} although more were sent.");
+        let finding = format!(
+            "SHORT: {short} windows admitted fewer than {max} although more were sent. A rolling limit also counts the calls before a window: test that with --rolling."
+        );
         (Verdict::Short, finding)
     } else if exact > 0 {
         (
             Verdict::Exact,
-            format!("EXACT: every conclusive window admitted {max}."),
+            format!(
+                "EXACT: every conclusive window admitted {max}. That proves a fixed window; --rolling tests every span."
+            ),
         )
     } else {
         (

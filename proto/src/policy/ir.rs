@@ -13,7 +13,7 @@ use super::{
 };
 use crate::{
     doc::Pos,
-    limit::{Kind, OnUnreachable, RefundOn, Scale, Scope, amount::UNITS_MAX},
+    limit::{Kind, OnUnreachable, RefundOn, Scale, Scope, Window, amount::UNITS_MAX},
     mask::Mask,
 };
 use serde::{Serialize, Serializer};
@@ -472,6 +472,9 @@ pub struct Limit {
     /// How long a call may wait for room.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub wait_ms: Option<u64>,
+    /// It rolls although its document does not say so. Nodes of rules 9 take it for a fixed limit.
+    #[serde(skip)]
+    pub rolls_by_default: bool,
 }
 
 /// What splits a limit's counter.
@@ -496,6 +499,18 @@ impl LimitKey {
 impl Limit {
     pub(super) fn counts_equal_calls(&self) -> bool {
         matches!(self.key, Some(LimitKey::Call(_)))
+    }
+
+    /// The fixed limit that nodes of rules 9 count in the place of one that rolls by default.
+    pub(super) fn as_fixed(&self) -> Option<Limit> {
+        match self.kind {
+            Kind::Rate(Window::Rolling(ms)) if self.rolls_by_default => Some(Limit {
+                kind: Kind::Rate(Window::Duration(ms)),
+                rolls_by_default: false,
+                ..self.clone()
+            }),
+            Kind::Rate(_) | Kind::InFlight => None,
+        }
     }
 
     /// The paths that its `key` names.

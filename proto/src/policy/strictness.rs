@@ -69,6 +69,7 @@ pub(super) fn limits_as_much(new: &Limit, old: &Limit) -> bool {
         && json(&Limit {
             max: old.max,
             wait_ms: old.wait_ms,
+            rolls_by_default: old.rolls_by_default,
             ..new.clone()
         }) == json(old)
 }

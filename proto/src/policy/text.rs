@@ -144,10 +144,10 @@ pub(super) fn limit_reached(limit: &Limit, terse: bool) -> Cow<'_, str> {
             } else {
                 format!("{max} times")
             };
-            format!("This same call has run {times}, which is the limit {}. Do not repeat it: change the call, or stop", per(&window.name())).into()
+            format!("This same call has run {times}, which is the limit {}. Do not repeat it: change the call, or stop", per_window(window)).into()
         }
         Kind::Rate(window) => {
-            format!("Limit of {max} {} reached ({scope})", per(&window.name())).into()
+            format!("Limit of {max} {} reached ({scope})", per_window(window)).into()
         }
         Kind::InFlight => format!("Limit of {max} calls in flight reached ({scope})").into(),
     }
@@ -174,6 +174,12 @@ pub(super) fn never_fits(limit: &Limit, terse: bool) -> String {
             limit.scale.show(limit.max)
         ),
     }
+}
+
+/// For an agent. A short window rolls as a rule, so that is not worth a word.
+fn per_window(window: crate::limit::Window) -> String {
+    let length = window.span_ms().filter(|_| window.is_short());
+    per(&length.map_or(window, crate::limit::Window::Duration).name())
 }
 
 /// `per minute`, `in 90s`.

@@ -12,7 +12,7 @@ pub(super) fn press(row: &mut Row, button: &str, known: &[Argument]) -> Option<(
         Some((at.parse::<usize>().ok()?, rest))
     };
     match verb {
-        "limit" if row.limits.is_empty() => row.limits.push(Limit::new(30, "minute")),
+        "limit" if row.limits.is_empty() => row.limits.push(Limit::new(30, "rolling minute")),
         "limit" => row.limits.push(Limit::new(1_000, "day")),
         "unlimit" => {
             let (at, _) = numbered().filter(|(at, _)| *at < row.limits.len())?;

@@ -17,8 +17,8 @@ use maud::{Markup, html};
 use proto::admin::servers::{Risk, Tool};
 
 const WINDOWS: [(&str, &str); 10] = [
-    ("second", "a second"),
-    ("minute", "a minute"),
+    ("second", "in each fixed second"),
+    ("minute", "in each fixed minute"),
     ("hour", "an hour"),
     ("day", "a day"),
     ("week", "a week"),

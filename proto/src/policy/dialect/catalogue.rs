@@ -78,6 +78,11 @@ struct Rate {
     /// The window, seconds: 1 to 31622400, at most three decimals; or with its unit, such as `1m`. Required.
     #[schemars(extend("type" = ["number", "string"]))]
     window: Spanned<Any>,
+    /// `max` holds in every span of the window's length, and not only between its borders. Default:
+    /// `true` for a window of a minute or less, and otherwise `false`.
+    #[serde(default, deserialize_with = "limit::with_value")]
+    #[schemars(with = "Option<bool>", !default)]
+    rolling: Option<Spanned<bool>>,
 }
 
 /// Older pages of the catalogue have `rate_limit: 30/hour`: this is converted to the present form, with a warning.
@@ -254,12 +259,9 @@ fn limit(rate: &Rate, pointer: &str, diagnostics: &mut Diagnostics) -> Option<Li
     let window = window(&rate.window)
         .map_err(|why| diagnostics.error(rate.window.at, below(pointer, "window"), why))
         .ok()?;
-    Some(limit::calls(
-        limit::rate_counter(window),
-        window,
-        max?,
-        Scope::Session,
-    ))
+    let fixed = limit::calls(limit::rate_counter(window), window, max?, Scope::Session);
+    let pointer = below(pointer, "rolling");
+    limit::roll(fixed, rate.rolling.as_ref(), &pointer, diagnostics)
 }
 
 fn window(value: &Any) -> Result<Window, String> {

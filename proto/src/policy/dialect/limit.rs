@@ -4,7 +4,7 @@ use super::Diagnostics;
 use crate::{
     doc::{Any, Spanned, number_in, shortened},
     limit::{Kind, OnUnreachable, RefundOn, Scale, Scope, Window},
-    policy::ir::{Amount, KEYS_MAX, Limit},
+    policy::ir::{Amount, Check, KEYS_MAX, Limit, Step},
     time::unit_suffix,
 };
 
@@ -23,7 +23,61 @@ pub(super) fn calls(counter: String, window: Window, max: u64, scope: Scope) -> 
         refund_on: RefundOn::default(),
         refund_max: None,
         wait_ms: None,
+        rolls_by_default: false,
     }
+}
+
+/// Applies the key `rolling`. Without it a short window rolls, because a caller could otherwise
+/// spend twice `max` around its boundary. A longer one is an amount that starts over.
+pub(super) fn roll(
+    limit: Limit,
+    rolling: Option<&Spanned<bool>>,
+    pointer: &str,
+    diagnostics: &mut Diagnostics,
+) -> Option<Limit> {
+    let Kind::Rate(window) = limit.kind else {
+        return Some(limit);
+    };
+    if !rolling.map_or(window.is_short(), |rolling| rolling.value) {
+        return Some(limit);
+    }
+    let Some(window) = window.rolling() else {
+        let why = "a month has no fixed length, so it cannot roll: write `window: 30d`";
+        diagnostics.error(rolling?.at, pointer, why);
+        return None;
+    };
+    Some(Limit {
+        kind: Kind::Rate(window),
+        rolls_by_default: rolling.is_none(),
+        ..limit
+    })
+}
+
+/// Keeps a limit fixed that would otherwise share its counter with one that says `rolling: true`.
+pub(super) fn keep_apart(steps: &mut [Step], diagnostics: &mut Diagnostics) {
+    let counter = |limit: &Limit| (limit.counter.clone(), limit.scope, limit.kind, limit.scale);
+    let limits = steps.iter().filter_map(|step| step.what.limit());
+    let taken: Vec<_> = limits
+        .filter(|limit| !limit.rolls_by_default)
+        .map(counter)
+        .collect();
+    for step in steps {
+        if let Check::Limit(limit) = &mut step.what
+            && let Some(fixed) = limit.as_fixed()
+            && taken.contains(&counter(limit))
+        {
+            *limit = fixed;
+            let note = "this limit has a fixed window, because another one with its `counter` rolls: give it another `counter`, or write `rolling: false`";
+            diagnostics.note(step.place.at, step.place.pointer.as_str(), note);
+        }
+    }
+}
+
+/// Rejects a key without a value, which would otherwise be taken for an absent one.
+pub(super) fn with_value<'de, D: serde::Deserializer<'de>, T: serde::Deserialize<'de>>(
+    from: D,
+) -> Result<Option<T>, D::Error> {
+    T::deserialize(from).map(Some)
 }
 
 /// The counter's name for a rule that has none.
@@ -64,7 +118,7 @@ fn surplus(words: &str, what: &str) -> String {
 }
 
 /// A window as people write it: `minute`, `Minute`, `1m`, `1 minute`, `15 min`, `per day`, `daily`.
-pub(super) fn window(text: &str) -> Result<Window, String> {
+pub fn window(text: &str) -> Result<Window, String> {
     let text = text.trim();
     let text = text.strip_prefix("per ").unwrap_or(text);
     let behind = text.trim_start_matches(|c: char| c.is_ascii_digit());

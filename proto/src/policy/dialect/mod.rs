@@ -27,6 +27,8 @@ mod stored;
 pub use baseline::{BaselineDocument, load_baseline};
 pub use names::is_void_name;
 
+pub use limit::window as written_window;
+
 use super::{
     ir::{self, Dialect},
     pattern::Patterns,

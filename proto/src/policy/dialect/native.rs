@@ -442,6 +442,7 @@ fn steps(rules: Rules, pointer: &str, diagnostics: &mut Diagnostics) -> Vec<Step
             });
         }
     }
+    super::limit::keep_apart(&mut steps, diagnostics);
     steps
 }
 

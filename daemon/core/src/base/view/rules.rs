@@ -203,6 +203,12 @@ impl View {
         of_policies.chain(self.budgets().flat_map(|budget| budget.limits()))
     }
 
+    /// See [`proto::policy::Policy::limits_for_upgrade`].
+    pub fn limits_for_upgrade(&self) -> impl Iterator<Item = &Arc<proto::limit::Limit>> {
+        let policies = self.policies.values();
+        policies.flat_map(|used| used.policy.limits_for_upgrade())
+    }
+
     /// Sentences about budgets that no price can reach.
     fn idle_budgets(&self) -> impl Iterator<Item = String> {
         let has_price = |grant: &Grant| {

@@ -31,13 +31,13 @@ pub(in crate::policy) struct LimitIn {
     /// 366 d. Required.
     window: Option<Spanned<String>>,
     /// `max` holds in every span of the window's length, and not only between its borders. Not with
-    /// `month`. Default: `false`.
-    #[serde(default, deserialize_with = "with_value")]
+    /// `month`. Default: `true` for a window of a minute or less, and otherwise `false`.
+    #[serde(default, deserialize_with = "limit::with_value")]
     #[schemars(with = "Option<bool>", !default)]
     rolling: Option<Spanned<bool>>,
     /// A call that would fit within this time is delayed instead of denied, `1s` to `50s`. Default:
     /// no wait.
-    #[serde(default, deserialize_with = "with_value")]
+    #[serde(default, deserialize_with = "limit::with_value")]
     #[schemars(with = "Option<String>", !default)]
     wait: Option<Spanned<Any>>,
     /// Most that is counted in one window, 0 to 10^15 (10^9 with `increment_from` or fractions). Required.
@@ -105,13 +105,6 @@ pub(in crate::policy) enum RefundOnIn {
     ToolError,
 }
 
-/// Rejects a key without a value, which would otherwise be taken for an absent one.
-fn with_value<'de, D: serde::Deserializer<'de>, T: Deserialize<'de>>(
-    from: D,
-) -> Result<Option<T>, D::Error> {
-    T::deserialize(from).map(Some)
-}
-
 /// Reads a limit; `None` if it has errors, which are in `diagnostics`.
 pub(super) fn limit(
     read: LimitIn,
@@ -163,16 +156,6 @@ pub(super) fn limit(
             .map_err(|why| diagnostics.error(text.at, pointer("window"), why))
             .ok()
     });
-    let window = match read.rolling.as_ref().filter(|rolling| rolling.value) {
-        Some(rolling) => window.and_then(|window| {
-            let why = "a month has no fixed length, so it cannot roll: write `window: 30d`";
-            window.rolling().or_else(|| {
-                diagnostics.error(rolling.at, pointer("rolling"), why);
-                None
-            })
-        }),
-        None => window,
-    };
     let wait_ms = wait_ms(&read, place, diagnostics);
     let max = read
         .max
@@ -213,7 +196,7 @@ pub(super) fn limit(
         }
         (None, None) => Amount::Fixed(scale.units("1").unwrap_or(1)),
     };
-    Some(ir::Limit {
+    let fixed = ir::Limit {
         counter: counter?,
         kind: Kind::Rate(window?),
         scope: scope(read.scope),
@@ -229,7 +212,14 @@ pub(super) fn limit(
         refund_on: refund_on(read.refund_on.as_deref().unwrap_or_default()),
         refund_max,
         wait_ms,
-    })
+        rolls_by_default: false,
+    };
+    limit::roll(
+        fixed,
+        read.rolling.as_ref(),
+        &pointer("rolling"),
+        diagnostics,
+    )
 }
 
 fn key(written: &Spanned<Any>, pointer: &str, diagnostics: &mut Diagnostics) -> Option<LimitKey> {
