@@ -65,7 +65,7 @@ async fn list(visit: Visit) -> Reply {
         }
     };
     let page = Page::new(Section::Grants, "Marks", body)
-        .about(html! { "Rules with " code { "after" } " apply while a caller has their marks. Each call of the caller postpones the end." })
+        .about(html! { "A policy can mark an agent that calls a certain tool, for example one that reads untrusted text, and then apply stricter rules to that agent. A mark ends once the agent has made no call for a while." })
         .back(visit.url("grants"), "Grants")
         .actions(html! { @if has_any { (clear_button(&visit, "clear-all", "Clear all", "every caller", hidden("all", "true"))) } });
     // A search among very many marks reads them all.
@@ -102,7 +102,7 @@ fn clear_button(visit: &Visit, id: &str, verb: &str, whose: &str, field: Markup)
                 id,
                 verb,
                 question: &format!("Clear all marks of {whose}?"),
-                consequence: "Rules with `after` stop applying. Do this only once the agent has forgotten what it read.",
+                consequence: "The stricter rules for marked agents stop applying. Do this only after the agent has started a new conversation, without the text that it has read.",
                 action: &visit.url("marks/clear"),
                 fields: html! { (visit.token()) (visit.return_here()) (field) },
             })

@@ -276,6 +276,27 @@ pub fn with_line_feeds(text: &str) -> String {
     text.replace("\r\n", "\n").replace('\r', "\n")
 }
 
+/// The same, and a policy of one line spread over several. Changes are shown and joined by lines.
+pub fn readable(text: &str) -> String {
+    let text = with_line_feeds(text);
+    let line = text.trim();
+    let json = serde_json::from_str::<serde::de::IgnoredAny>(line).is_ok();
+    // A comment or an anchor of YAML would be lost.
+    if !line.starts_with('{') || line.contains('\n') || !json && line.contains(['#', '&']) {
+        return text;
+    }
+    let style = value::Style { json, step: "  " };
+    let spread = doc::parse(line).ok().map(|root| {
+        let members = value::joined(&root, ",\n", |key, member| {
+            format!("  {}", style.flow(key, member, "  "))
+        });
+        format!("{{\n{members}\n}}\n")
+    });
+    spread
+        .filter(|spread| policy::load(spread).is_ok())
+        .unwrap_or(text)
+}
+
 /// A sentence about the keys of a tool's limits and rules that have no field.
 fn unshown(entry: &Node) -> Option<String> {
     let of_limits = ["counter", "window", "max", "scope", "increment_from"];

@@ -186,6 +186,13 @@ impl PolicyForm {
         Some((&entry.key, &entry.value))
     }
 
+    /// Whether a row is decided under its own name, and not by a pattern or the default.
+    pub fn has_own_entry(&self, name: &str) -> bool {
+        self.section != PolicySection::Tools
+            || self.loaded_position(name).is_some()
+            || self.hide().iter().any(|hidden| hidden.name == name)
+    }
+
     /// The entries of `hide`, which covers only tools.
     pub(super) fn hide(&self) -> &[ir::Hidden] {
         self.section

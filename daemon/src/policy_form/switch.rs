@@ -2,10 +2,10 @@
 //!
 //! An action takes away the rules that contradict it. So each switch starts from the saved policy, as long as the row has had
 //! only switches since, and going back restores every key. Once a row has other changes, a switch that would drop one of its
-//! rules or limits is refused.
+//! rules or limits is refused. A switch always leaves the tool with an entry of its own.
 
 use super::{
-    Action, Argument, Effect, Field, PolicyForm, PolicySection, Refusal, Row, SettingKey,
+    Action, Argument, Effect, Field, Limit, PolicyForm, PolicySection, Refusal, Row, SettingKey,
     text::Step, value, write::HIDE,
 };
 
@@ -30,22 +30,26 @@ impl PolicyForm {
                 .unwrap_or(changed));
         }
         let is_only_switch = row.has_parts_of(&now);
+        let is_limited = !now.limits.is_empty();
+        let meaning = self.with_own_entry(tool)?.meaning(tool);
         let start = saved
             .filter(|_| is_only_switch)
-            .and_then(|saved| self.as_saved(saved, tool, now.action));
+            .and_then(|saved| self.as_saved(saved, tool, &now));
         if let Some(start) = start.filter(|start| {
             start
-                .switched(tool, now.action)
-                .is_ok_and(|form| form.meaning(tool) == self.meaning(tool))
+                .switched(tool, now.action, is_limited)
+                .is_ok_and(|form| form.meaning(tool) == meaning)
         }) {
             let risk = row.settings.get(&SettingKey::Risk);
-            return start.switched(tool, row.action)?.with_risk(tool, risk);
+            return start
+                .switched(tool, row.action, is_limited)?
+                .with_risk(tool, risk);
         }
         if self.switch_drops_work(tool, row) {
             let why = "This would remove a rule or a limit that is not saved yet: remove that first, or change the text.";
             return Err(Refusal::new(Field::Row, why));
         }
-        let changed = self.with_row(tool, row, arguments)?;
+        let changed = self.with_row(tool, row, arguments)?.with_own_entry(tool)?;
         let list = match row.action {
             Action::Approve if row.rules.iter().all(|rule| rule.effect != Effect::Approve) => {
                 "approve"
@@ -86,18 +90,26 @@ impl PolicyForm {
             .filter(|without| steps(without).is_some() && steps(without) == steps(self))
     }
 
-    fn switched(&self, tool: &str, action: Action) -> Result<Self, Refusal> {
-        match self.row(tool) {
-            row if row.action == action => Ok(self.clone()),
-            row => self.with_row(tool, &Row { action, ..row }, &[]),
+    /// `is_limited`: the row shows a limit. If this document has none, a switch to Limit has added it.
+    fn switched(&self, tool: &str, action: Action, is_limited: bool) -> Result<Self, Refusal> {
+        let form = match self.row(tool) {
+            row if row.action == action => self.clone(),
+            row => self.with_row(tool, &Row { action, ..row }, &[])?,
+        };
+        let form = form.with_own_entry(tool)?;
+        let mut row = form.row(tool);
+        if !is_limited || action == Action::Allow || !row.limits.is_empty() {
+            return Ok(form);
         }
+        row.limits.push(Limit::new(30, "minute"));
+        form.with_row(tool, &row, &[])
     }
 
-    /// This document with what `saved` says under the tool's name. `action` is the tool's present one.
-    fn as_saved(&self, saved: &Self, tool: &str, action: Action) -> Option<Self> {
+    /// This document with what `saved` says under the tool's name. `now` is the tool's present row.
+    fn as_saved(&self, saved: &Self, tool: &str, now: &Row) -> Option<Self> {
         // With nothing else changed, the saved text also brings back the comments.
         if saved
-            .switched(tool, action)
+            .switched(tool, now.action, !now.limits.is_empty())
             .is_ok_and(|form| form.text() == self.text())
         {
             return Some(saved.clone());

@@ -57,11 +57,7 @@ impl From<Obstacle> for Refusal {
 impl PolicyForm {
     /// The document in which a tool has this row. Another action replaces what made the former one.
     pub fn with_row(&self, tool: &str, row: &Row, arguments: &[Argument]) -> Result<Self, Refusal> {
-        self.editable()?;
-        if tool.contains('*') && !self.standing(tool).named {
-            let why = "In a policy, * stands for any characters, so a rule for this name would cover other tools: write it in the text.";
-            return Err(Refusal::new(Field::Row, why));
-        }
+        self.check_name(tool)?;
         let mut rules = row.clone();
         let risk = rules.settings.remove(&SettingKey::Risk);
         let mut now = self.row(tool);
@@ -75,7 +71,54 @@ impl PolicyForm {
             .with_risk(tool, risk.as_ref())
     }
 
-    /// The same where neither the row nor the document has a `risk` for the tool.
+    /// The document in which a tool has the same row by an entry of its own. Its action then
+    /// outlasts a change of the default, and a draft.
+    pub fn with_own_entry(&self, tool: &str) -> Result<Self, Refusal> {
+        if self.has_own_entry(tool) {
+            return Ok(self.clone());
+        }
+        self.check_name(tool)?;
+        let row = self.row(tool);
+        if row.action == Action::Hide {
+            return self.with_hidden(tool);
+        }
+        let mut rules = self.inherited_rules(tool);
+        if row.action == Action::Deny && self.entry(tool).is_none() {
+            let always = value::map([("conditions", value::list([]))]);
+            rules = value::map([(Effect::Deny.key(), value::list([always]))]);
+        }
+        let form = self.with_risk(tool, None)?;
+        let mut text = form.editable()?;
+        text.extend(
+            self.section.entries_path(),
+            value::map([(tool, rules)]),
+            &[],
+        )?;
+        form.checked(&text, tool)?
+            .with_risk(tool, row.settings.get(&SettingKey::Risk))
+    }
+
+    /// The rules that a tool's row shows of its pattern, for the tool's own entry.
+    fn inherited_rules(&self, tool: &str) -> Node {
+        let rules = self
+            .entry(tool)
+            .map_or(&[][..], |(_, rules)| rules.entries());
+        let rules = rules
+            .iter()
+            .filter(|rule| !adds_up(&rule.key) && rule.key != "instead_of");
+        value::map(rules.map(|rule| (&*rule.key, rule.value.clone())))
+    }
+
+    fn check_name(&self, tool: &str) -> Result<(), Refusal> {
+        self.editable()?;
+        if tool.contains('*') && !self.standing(tool).named {
+            let why = "In a policy, * stands for any characters, so a rule for this name would cover other tools: write it in the text.";
+            return Err(Refusal::new(Field::Row, why));
+        }
+        Ok(())
+    }
+
+    /// Like [`Self::with_row`], where neither the row nor the document has a `risk` for the tool.
     fn with_rules(&self, tool: &str, row: &Row, arguments: &[Argument]) -> Result<Self, Refusal> {
         let now = self.row(tool);
         let mut text = self.editable()?;
@@ -133,13 +176,9 @@ impl PolicyForm {
             || !hides && (differs || (switches && !is_implied) || !comments.is_empty());
         if needs_entry && !own {
             // The row has shown the pattern's rules, and goes on showing those that stay.
-            let rules = entry.iter().flat_map(|(_, rules)| rules.entries());
-            let rules = rules
-                .filter(|rule| !adds_up(&rule.key) && rule.key != "instead_of")
-                .map(|rule| (&*rule.key, rule.value.clone()));
             text.extend(
                 self.section.entries_path(),
-                value::map([(tool, value::map(rules))]),
+                value::map([(tool, self.inherited_rules(tool))]),
                 &comments,
             )?;
         }
@@ -272,15 +311,13 @@ fn is_plain_rule(rule: &Rule, entry: Option<&Node>) -> bool {
         && has_only(entry, rule.effect.key(), index, &["conditions"])
 }
 
-/// Gives a row what its new action needs, and takes away what contradicts it. Of what only becomes idle, the plain parts
-/// go too: a person who steps through the actions leaves nothing behind, and loses nothing that took thought.
+/// Gives a row what its new action needs, and takes away what contradicts it. Only Allow
+/// contradicts a limit.
 fn switch(row: &mut Row, entry: Option<&Node>) {
     let action = row.action;
-    let is_alone = row.limits.len() == 1;
-    row.limits.retain(|limit| {
-        let is_plain = is_alone && is_plain_limit(limit, entry);
-        action == Action::Limit || (action != Action::Allow && !is_plain)
-    });
+    if action == Action::Allow {
+        row.limits.clear();
+    }
     row.rules.retain(|rule| {
         let is_plain = is_plain_rule(rule, entry);
         match (rule.effect, action) {

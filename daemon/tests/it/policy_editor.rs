@@ -91,6 +91,10 @@ impl Screen {
     }
 
     pub fn set(&mut self, name: &str, value: &str) -> &mut Self {
+        let radio = format!(r#"type="radio" name="{name}" value="{value}""#);
+        if self.html.contains(&radio) && self.fields.iter().all(|(own, _)| own != name) {
+            self.fields.push((name.to_owned(), String::new()));
+        }
         *self.field(name) = value.to_owned();
         self
     }
@@ -236,7 +240,7 @@ fn a_policy_is_built_from_rows_tried_saved_and_enforced() {
     assert!(client.call("echo", json!({})).denial().is_some());
     tab.open(&format!("{EDIT}&rule=/tools/echo/limits/calls"));
     assert!(tab.field("q") == "echo" && tab.html.contains("data-reveal=\"12\""));
-    tab.use_form("delete").press("").says("Not deleted");
+    assert!(!tab.html.contains("policies/delete"), "a grant has it");
     tab.open(EDIT).choose("echo", "", "Hide").press("review");
     tab.says("→ hidden")
         .says("1 grant affected: g")
@@ -352,6 +356,7 @@ fn a_policy_is_rolled_back_and_deleted() {
     let mut tab = Screen::of(&gate);
     tab.open("policies/history?name=p")
         .says("allow → deny")
+        .says("1 version earlier")
         .says("# the first");
     tab.use_form("rollback").press("").says("is rolled back");
     assert!(stored(&gate).0.starts_with("# the first"));

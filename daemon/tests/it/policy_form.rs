@@ -44,7 +44,7 @@ fn another_action_is_a_small_edit_in_the_style_of_the_document() {
         (
             "tools:\n  a: { limits: [LIMIT] }\n",
             Approve,
-            "tools:\n  a: { approve: [{ conditions: [] }] }\n",
+            "tools:\n  a: { limits: [LIMIT], approve: [{ conditions: [] }] }\n",
         ),
         (
             "tools:\n  a: {}\n",

@@ -174,7 +174,9 @@ fn every_rule_is_written_by_the_form_alone() {
         .press_in("all_tools", "mask card");
     tab.set("resources", "deny")
         .press_in("all_tools", "unmask card");
-    assert_eq!(tab.field("text"), EMPTY);
+    let chosen = format!("{EMPTY}resources:\n  default: deny\n");
+    assert_eq!(*tab.field("text"), chosen);
+    tab.open(EDIT);
 
     for button in [
         "mask secrets",

@@ -70,10 +70,23 @@ fn clicks_that_end_where_they_began_leave_the_meaning_unchanged() {
         // Patterns go back first, because the rows of their tools follow them.
         let mut back = tools.map(|tool| (tool, saved.row(tool).action));
         back.sort_by_key(|(tool, _)| !tool.contains('*'));
-        clicks.extend(back);
+        // Only Allow takes away a limit that a click on Limit has added.
+        let back = back.map(|(tool, action)| [(tool, Action::Allow), (tool, action)]);
+        clicks.extend(back.concat());
         let start = saved.clone();
         let end = clicks.iter().fold(start, |form, (tool, action)| {
             switched(&form, &saved, tool, *action).unwrap_or(form)
+        });
+        // A click gives a tool an entry of its own, which the saved policy may lack.
+        let gained = tools.into_iter().filter(|tool| !saved.has_own_entry(tool));
+        let end = gained.fold(end, |form, tool| {
+            let (form, row) = (form.without(tool).unwrap(), saved.row(tool));
+            // An entry with only a `risk` decides nothing, and is to stay.
+            if saved.standing(tool).named {
+                form.with_row(tool, &row, &[]).unwrap()
+            } else {
+                form
+            }
         });
         assert_eq!(
             report::compare(saved.loaded(), end.loaded()),

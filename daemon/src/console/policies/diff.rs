@@ -31,7 +31,7 @@ pub(super) fn new_lines(old: &str, new: &str) -> BTreeSet<usize> {
         .collect()
 }
 
-pub(super) fn show(old: &str, new: &str) -> Markup {
+pub(in crate::console) fn show(old: &str, new: &str) -> Markup {
     let [old, new] = [old, new].map(with_line_feeds);
     let diff = compare(&old, &new);
     // Each line, and whether lines are left out before it.

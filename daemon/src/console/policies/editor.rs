@@ -9,7 +9,7 @@ use super::{
 };
 use crate::{
     console::{Failure, Reply, Visit, laptop, ui::Tone},
-    policy_form::{EMPTY, with_line_feeds},
+    policy_form::{EMPTY, readable},
 };
 use http::StatusCode;
 use proto::{
@@ -28,7 +28,7 @@ const TOOLS_WAIT: Duration = Duration::from_secs(15);
 
 /// What the page needs besides the [`Work`].
 pub(super) struct Surroundings {
-    /// The policy as it is saved now, with line feeds; none if it is new or was deleted.
+    /// The policy as it is saved now, made [`readable`]; none if it is new or was deleted.
     pub saved: Option<PolicyText>,
     /// Whether the saved text has `\r\n`.
     pub has_returns: bool,
@@ -127,9 +127,7 @@ pub(super) async fn open(visit: Visit) -> Reply {
         server = used_on.or(guess.cloned()).unwrap_or_default();
     }
     let text = match from {
-        Some(from) => history::text(&visit, &name, from)
-            .await
-            .map(|text| with_line_feeds(&text)),
+        Some(from) => history::text(&visit, &name, from).await,
         None => Some(around.saved_text().to_owned()),
     };
     let state = State {
@@ -186,7 +184,7 @@ pub(super) async fn surroundings(
         .as_ref()
         .is_some_and(|saved| saved.document.contains("\r\n"));
     if let Some(saved) = &mut saved {
-        saved.document = with_line_feeds(&saved.document);
+        saved.document = readable(&saved.document);
     }
     Ok(Surroundings {
         saved,

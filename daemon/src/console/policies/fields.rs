@@ -5,10 +5,12 @@
 //! KEY.was    what the page showed  KEY.r0  .effect .message .after .by   a rule
 //! KEY.do     a button of the row   KEY.r0.0  .path .op .value            a condition
 //! KEY.mask   a setting, by its key
+//! KEY.inherited   the action of the default or a pattern, while no radio button is checked
 //! ```
 
 use crate::policy_form::{
-    Action, Condition, Effect, Limit, PolicySection, Row, Rule, SettingKey, with_line_feeds,
+    Action, Condition, Effect, Limit, PolicySection, Row, Rule, SettingKey, readable,
+    with_line_feeds,
 };
 use std::{
     collections::HashMap,
@@ -58,6 +60,8 @@ pub(super) struct SentRow {
     pub tool: String,
     pub row: Row,
     pub was: Was,
+    /// Whether the row's first action was chosen, which may be the one that it had inherited.
+    pub is_chosen: bool,
     pub button: String,
     /// An argument that was typed, for a tool whose schema is unknown.
     pub argument: String,
@@ -160,7 +164,7 @@ impl Sent {
                 name: text("name").trim().to_owned(),
                 is_new: !text("new").is_empty(),
                 version: text("version").parse().unwrap_or(0),
-                text: with_line_feeds(&text("text")),
+                text: readable(&text("text")),
                 server: text("server"),
                 unreached: if asks_again {
                     String::new()
@@ -203,7 +207,9 @@ impl<'f> Fields<'f> {
 
     fn row(&self, key: &str) -> Option<SentRow> {
         let (was, tool) = Was::read(self.get(key, ".was")?)?;
-        let action = self.get(key, "")?;
+        let chosen = self.get(key, "");
+        let inherited = self.get(key, ".inherited");
+        let action = chosen.or(inherited)?;
         let row = Row {
             action: Action::ALL
                 .into_iter()
@@ -231,6 +237,7 @@ impl<'f> Fields<'f> {
             tool,
             row,
             was,
+            is_chosen: chosen.and(inherited).is_some(),
             button: self.text(key, ".do"),
             argument: self.text(key, ".argument"),
         })

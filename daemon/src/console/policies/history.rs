@@ -5,6 +5,7 @@ use crate::console::{
     Page, Reply, Section, Visit,
     ui::{self, Confirm, Icon, Tone, field::hidden, words},
 };
+use crate::policy_form::readable;
 use maud::{Markup, html};
 use proto::admin::policies::{ComparePolicy, GetHistory, PolicyVersion, Rollback};
 use serde::Deserialize;
@@ -25,6 +26,16 @@ pub(super) async fn text(visit: &Visit, name: &str, version: u64) -> Option<Stri
         .await
         .ok()?
         .document
+        .map(|text| readable(&text))
+}
+
+/// What a version is called. Its number counts the changes of the whole cluster, and so would skip.
+fn title(versions: &[PolicyVersion], version: &PolicyVersion) -> String {
+    let newer = versions.iter().filter(|one| one.version > version.version);
+    match newer.count() {
+        0 => "Latest version".to_owned(),
+        newer => format!("{} earlier", words::counted(newer, "version")),
+    }
 }
 
 pub(super) async fn show(visit: Visit) -> Reply {
@@ -56,7 +67,7 @@ pub(super) async fn show(visit: Visit) -> Reply {
                 @for one in &versions {
                     li { div {
                         a.name href=(visit.here_with("version", &one.version.to_string()))
-                            aria-current=[(Some(one) == chosen).then_some("true")] { "Version " (one.version) }
+                            aria-current=[(Some(one) == chosen).then_some("true")] { (title(&versions, one)) }
                         span.clip.muted.small { (words::relative_text(&one.changed)) " by " (ui::author(&one.by)) }
                     }
                     @if one.is_present { (ui::badge(Tone::Good, "present")) } }
@@ -82,11 +93,11 @@ async fn version_of(
     chosen: &PolicyVersion,
     present: Option<u64>,
 ) -> Markup {
-    let title = format!("Version {}", chosen.version);
+    let title = format!("Text (number {} on the command line)", chosen.version);
     let Some(document) = text(visit, name, chosen.version).await else {
         return ui::card(&title, html! {}, ui::nothing("Its text is no longer kept."));
     };
-    let whole = ui::code("version-text", &title, &document.replace("\r\n", "\n"));
+    let whole = ui::code("version-text", &title, &document);
     if chosen.is_present {
         return whole;
     }
@@ -106,7 +117,7 @@ async fn version_of(
     let roll_back = Confirm {
         id: "roll-back",
         verb: "Roll back",
-        question: &format!("Roll {name} back to version {version}?"),
+        question: &format!("Roll {name} back to this version?"),
         consequence: "It applies to the next call of every grant that has this policy.",
         action: &visit.url("policies/rollback"),
         fields: html! {
@@ -127,7 +138,7 @@ async fn version_of(
         }
         (difference.unwrap_or_default())
     };
-    html! { (ui::card(&format!("What going back to version {version} changes"), actions, changes)) (whole) }
+    html! { (ui::card("What going back to this version changes", actions, changes)) (whole) }
 }
 
 pub(super) async fn roll_back(visit: Visit) -> Reply {

@@ -6,7 +6,7 @@
 //! of a row that have one field. `buttons` and `drafts` act on a click.
 
 mod buttons;
-mod diff;
+pub(super) mod diff;
 mod drafts;
 mod editor;
 mod fields;
@@ -18,6 +18,7 @@ mod review;
 mod row;
 mod sections;
 mod settings;
+mod typed;
 mod work;
 
 use super::aside;

@@ -130,15 +130,12 @@ fn actions(visit: &Visit, policy: &PolicyUse, state: &State) -> Markup {
         @if policy.grants_total == 0 && visit.may::<Put>() { (ui::link_button(&grant, Icon::Key, "Create a grant")) }
         @if let Some(version) = policy.version {
             (ui::link_button(&visit.url_with("policies/history", &[("name", name)]), Icon::History, "History"))
-            @if visit.may::<Delete>() {
+            @if visit.may::<Delete>() && policy.grants_total == 0 {
                 (Confirm {
                     id: "delete",
                     verb: "Delete",
                     question: &format!("Delete the policy {name}?"),
-                    consequence: match policy.grants_total {
-                        0 => "No grant has it, so no call is affected.",
-                        _ => "Grants have this policy: give them another one first.",
-                    },
+                    consequence: "No grant has it, so no call is affected.",
                     action: &visit.url("policies/delete"),
                     fields: html! { (visit.token()) (hidden("name", name)) (hidden("version", &version.to_string())) },
                 })
@@ -202,11 +199,11 @@ fn notices(visit: &Visit, work: &Work, around: &Surroundings) -> Markup {
             @if !saved.why.is_empty() { (ui::notice(Tone::Bad, ui::message(&format!("Not active: {}", saved.why.join("\n"))))) }
         }
         @if !state.unreached.is_empty() {
-            @let why = format!("Only the policy's own names are shown: {}", brief(&state.unreached, 400));
+            @let why = format!("Only the tools that the policy names are shown: {}", brief(&state.unreached, 400));
             (ui::notice(Tone::Warn, with_button(ui::message(&why), "retry", "Ask again")))
         }
         @if !work.baseline.is_open() && visit.api.has_gateway() {
-            (ui::notice(Tone::Plain, html! { "The baseline applies beside this policy: it " (work.baseline.effect()) "." }))
+            (ui::notice(Tone::Plain, html! { "The gateway's baseline applies in addition to this policy. It " (work.baseline.effect()) "." }))
         }
         @if let Some(form) = form {
             @if !form.is_native() {
@@ -250,7 +247,7 @@ fn tools(work: &Work) -> Markup {
                 @if is_native && !state.server.is_empty() { (drafts::picker()) }
             }
             p.tally #tally {
-                @if form.is_none() { "The rows wait until the text has no error." }
+                @if form.is_none() { "Correct the errors in the text to use these rows." }
                 @else if let Some(tools) = &work.tools {
                     b { (words::counted(tools.len(), "tool")) }
                     @for (action, count) in Action::ALL.into_iter().zip(work.counts).filter(|(_, count)| *count > 0) {
@@ -356,8 +353,8 @@ fn trial(work: &Work, around: &Surroundings) -> Markup {
             }
             div #verdict role="status" {
                 @match &around.tried {
-                    Some(tried) => { (verdict(tried)) p.hint { "This caller has no marks and no claims, and no decider is asked." } }
-                    None => { p.hint { "The text above decides it, saved or not. Nothing is sent to the server." } }
+                    Some(tried) => { (verdict(tried)) p.hint { "The trial assumes a caller without earlier calls and without a sign-in, and asks no decision server." } }
+                    None => { p.hint { "The policy above decides this call, even before you save. Nothing is sent to the server." } }
                 }
             }
         }

@@ -103,10 +103,12 @@ pub(super) fn show(work: &Work, shown: &ShownRow) -> Markup {
         shown,
     };
     let (row, key, tool) = (&shown.row, &view.key, work.tool(section, &shown.tool));
-    let is_default =
-        !is_for_all && work.form.is_ok() && shown.standing.line.is_none() && !shown.was.is_pending;
+    let form = work.form.as_ref();
+    // A click on a checked radio button sends nothing, so an inherited action is not checked.
+    let is_inherited = !shown.was.is_pending
+        && form.is_ok_and(|form| !form.in_section(section).has_own_entry(&shown.tool));
     html! {
-        div.tool.by-default[is_default] id=(key) role="group" aria-label=(view.name) {
+        div.tool id=(key) role="group" aria-label=(view.name) {
             div {
                 h3 { (view.name) }
                 (view.about(tool))
@@ -115,9 +117,12 @@ pub(super) fn show(work: &Work, shown: &ShownRow) -> Markup {
             @if is_for_all { (hidden(key, row.action.name())) } @else {
                 div.segments role="radiogroup" aria-label={ "Action for " (view.name) } {
                     @for action in Action::ALL.into_iter().filter(|action| *action != Action::Hide || section == PolicySection::Tools) {
-                        label.(class(action)) { input type="radio" name=(key) value=(action.name()) checked[action == row.action]; (action.name()) }
+                        label.(class(action)).inherited[is_inherited && action == row.action] {
+                            input type="radio" name=(key) value=(action.name()) checked[!is_inherited && action == row.action]; (action.name())
+                        }
                     }
                 }
+                @if is_inherited { (hidden(&format!("{key}.inherited"), row.action.name())) }
             }
             (hidden(&format!("{key}.was"), &shown.was.value(&shown.tool)))
             div.parts {
@@ -127,7 +132,7 @@ pub(super) fn show(work: &Work, shown: &ShownRow) -> Markup {
                 @for note in &shown.standing.notes { p.hint { (Icon::Info) " " (ui::text(note)) } }
                 @if let Some(why) = view.refusal(Field::Row) { (problem(&format!("{key}-problem"), why)) }
             }
-            (view.foot(tool, is_default))
+            (view.foot(tool, is_inherited))
         }
     }
 }
@@ -147,17 +152,17 @@ impl View<'_> {
             @if let Some(tool) = tool {
                 @if !tool.description.trim().is_empty() { (ui::description(tool, &brief(&tool.description, 200))) }
             } @else if self.shown.section == PolicySection::AllTools {
-                p.muted { "These apply besides each tool's own rules. Masks and the size of results also cover resources and prompts." }
+                p.muted { "These rules add to those of every tool. Masks and the size limit also apply to resources and prompts." }
             } @else if self.shown.tool.contains('*') {
-                p.muted { "A pattern: it covers the " (self.shown.section.key()) " that match and have no rule of their own." }
+                p.muted { "This name is a pattern. Its rules apply to all " (self.shown.section.key()) " whose names match it." }
             } @else if self.work.tools.is_some() && self.shown.section == PolicySection::Tools {
-                p { (ui::badge(Tone::Warn, "not on this server")) " " span.muted { "A misspelt name protects nothing." } }
+                p { (ui::badge(Tone::Warn, "not on this server")) " " span.muted { "Check the spelling: these rules apply to none of the server's tools." } }
             }
         }
     }
 
     /// The risk, and the buttons of the row.
-    fn foot(&self, tool: Option<&Tool>, is_default: bool) -> Markup {
+    fn foot(&self, tool: Option<&Tool>, is_inherited: bool) -> Markup {
         let (row, is_pending) = (&self.shown.row, self.shown.was.is_pending);
         let section = self.shown.section;
         let is_for_all = section == PolicySection::AllTools;
@@ -173,7 +178,7 @@ impl View<'_> {
                     }
                 }
                 div.buttons {
-                    @if is_default { span.muted { "by default" } }
+                    @if is_inherited { span.muted { (participle(row.action)) @if self.shown.standing.line.is_none() { " by default" } @else { " by a pattern" } } }
                     @if is_pending { (self.button("undo", "Undo the change of", html! { "Undo" })) }
                     @if self.refusal(Field::Row).is_some() { (self.button("apply", "Apply the row of", html! { "Apply" })) }
                     @if is_open && tool.is_none() && self.arguments.is_empty() {
@@ -185,7 +190,7 @@ impl View<'_> {
                     }
                     @if is_open { (settings::picker(self.shown, &self.key)) }
                     @if is_for_all || matches!(row.action, Action::Limit | Action::Approve) { (self.button("limit", "Add limit to", html! { "Add limit" })) }
-                    @if tool.is_none() && self.shown.standing.named && !is_for_all { (self.button("forget", "Remove", html! { "Remove" })) }
+                    @if self.shown.standing.named && !is_for_all { (self.button("forget", "Remove rules of", html! { "Remove rules" })) }
                     @if section == PolicySection::Tools { (self.button("try", "Try", html! { "Try" })) }
                 }
             }

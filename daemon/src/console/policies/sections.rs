@@ -31,9 +31,15 @@ pub(super) fn default(work: &Work, section: PolicySection) -> Markup {
     let title = format!("Every other {}", section.key().trim_end_matches('s'));
     html! {
         @if let Ok(form) = &work.form {
-            @let chosen = if form.in_section(section).allows_others() { "allow" } else { "deny" };
+            @let form = form.in_section(section);
+            @let word = if form.allows_others() { "allow" } else { "deny" };
+            @let is_inherited = section != PolicySection::Tools && !form.has_section();
+            @let chosen = if is_inherited { "" } else { word };
             div.tool.others id=(name) {
-                div { h3 { (title) } p.muted { (words::capital(section.key())) " without a rule, and those that the server adds later." } }
+                div { h3 { (title) } p.muted {
+                    (words::capital(section.key())) " without a rule, and those that the server adds later."
+                    @if is_inherited { " Until you choose, they are " b { @if form.allows_others() { "allowed" } @else { "denied" } } " like every other tool." }
+                } }
                 (segments(name, &title, &[("allow", "Allow"), ("deny", "Deny")], chosen))
                 (hidden(&format!("{name}.shown"), chosen))
             }
@@ -57,7 +63,7 @@ pub(super) fn posture(work: &Work) -> Markup {
                 @let chosen = form.loaded().policy.posture;
                 fieldset.rows aria-label="Posture" disabled[!form.is_native()] {
                     div.tool.others {
-                        div { h3 { "Posture" } p.muted { "Beside the rules below, it " (chosen.effect()) "." } }
+                        div { h3 { "Posture" } p.muted { "This posture " (chosen.effect()) ". The rules below apply as well." } }
                         (segments("posture", "Posture", &options, chosen.as_str()))
                         (hidden("posture.shown", chosen.as_str()))
                     }

@@ -5,11 +5,12 @@ use super::{
     diff,
     drafts::Draft,
     fields::{Sent, SentRow, State, Was},
+    typed::{as_typed, tidied},
 };
 use crate::{
     console::ui::{Tone, list::Listing},
     policy_form::{
-        ALL_TOOLS, Action, Argument, Field, Kind, PolicyForm, PolicySection, Refusal, Row, Rule,
+        ALL_TOOLS, Action, Argument, Field, Kind, PolicyForm, PolicySection, Refusal, Row,
         SettingKey, Standing, arguments,
     },
 };
@@ -87,16 +88,7 @@ impl Work {
             .iter()
             .filter(|row| row.button == "forget")
             .map(|row| row.section);
-        let mut touched: Vec<_> = emptied
-            .chain(sent.defaults.iter().map(|(section, _)| *section))
-            .collect();
-        if sent
-            .defaults
-            .iter()
-            .any(|(section, _)| *section == PolicySection::Tools)
-        {
-            touched.extend(PolicySection::OPTIONAL);
-        }
+        let mut touched: Vec<_> = emptied.collect();
         let rows = sent.rows.into_iter().zip(stale);
         let typed = rows
             .filter_map(|(row, is_stale)| work.apply(row, is_stale, &saved_form))
@@ -105,6 +97,13 @@ impl Work {
             work.apply_to_sections(&sent.button, &sent.defaults, sent.posture, &saved_form)
         {
             work.outcome = Some((Tone::Bad, refusal.message));
+        }
+        // Where every tool is allowed again, as it is saved, a section that says so records no choice.
+        if !sent.defaults.is_empty()
+            && saved_form.as_ref().is_some_and(PolicyForm::allows_others)
+            && work.form.as_ref().is_ok_and(PolicyForm::allows_others)
+        {
+            touched.extend(PolicySection::OPTIONAL);
         }
         work.drop_idle_sections(&saved_form, &touched);
         work.apply_to_all(&sent.button, draft);
@@ -161,6 +160,7 @@ impl Work {
             tool,
             mut row,
             was,
+            is_chosen,
             button,
             argument,
         } = sent;
@@ -186,7 +186,7 @@ impl Work {
         if button == "try" {
             (self.state.tool, self.state.arguments) = (tool.clone(), example(&known));
         }
-        let is_touched = row.fingerprint() != was.in_fields;
+        let is_touched = is_chosen || row.fingerprint() != was.in_fields;
         let shown = |row: Row, in_text: u64, is_pending: bool, refusal: Option<Refusal>| ShownRow {
             was: Was {
                 in_text,
@@ -215,6 +215,15 @@ impl Work {
             )),
             _ => form.with_row_since(saved.as_ref(), &tool, &tidied(row.clone()), &known),
         };
+        // A row that was held back may have had its choice in an earlier request.
+        let keeps_choice = button != "forget" && (is_chosen || !is_touched);
+        let changed = changed.and_then(|form| {
+            if keeps_choice {
+                form.with_own_entry(&tool)
+            } else {
+                Ok(form)
+            }
+        });
         match changed {
             Ok(form) => {
                 let written = form.row(&tool);
@@ -422,59 +431,6 @@ impl Work {
         }
         self.rows = typed;
     }
-}
-
-/// The row without what is left over from typing, or from another operator.
-fn tidied(mut row: Row) -> Row {
-    for rule in &mut row.rules {
-        rule.message = rule.message.trim().to_owned();
-        rule.after = rule.after.trim().to_owned();
-        for condition in &mut rule.conditions {
-            if condition.op == "exists" && condition.value != "false" {
-                "true".clone_into(&mut condition.value);
-            }
-        }
-    }
-    row
-}
-
-/// A row of the text with the spelling of the typed one, so that a field does not change under the person's fingers.
-fn as_typed(mut written: Row, typed: &Row) -> Row {
-    if written.limits.len() == typed.limits.len() {
-        for (limit, own) in written.limits.iter_mut().zip(&typed.limits) {
-            limit.max.clone_from(&own.max);
-        }
-    }
-    for (key, value) in &mut written.settings {
-        if let Some(own) = typed.settings.get(key) {
-            value.clone_from(own);
-        }
-    }
-    let tests = |rule: &Rule| {
-        let conditions = rule.conditions.iter();
-        (
-            rule.effect,
-            conditions
-                .map(|c| (c.path.clone(), c.op.clone()))
-                .collect::<Vec<_>>(),
-        )
-    };
-    let mut typed: Vec<&Rule> = typed.rules.iter().collect();
-    // The text has the rules that have stayed in their list first.
-    typed.sort_by_key(|rule| rule.source.is_none_or(|(list, _)| list != rule.effect));
-    for rule in &mut written.rules {
-        let Some(at) = typed.iter().position(|own| tests(own) == tests(rule)) else {
-            continue;
-        };
-        let own = typed.remove(at);
-        rule.message.clone_from(&own.message);
-        rule.after.clone_from(&own.after);
-        let pairs = rule.conditions.iter_mut().zip(&own.conditions);
-        for (condition, own) in pairs.filter(|(condition, _)| condition.op != "exists") {
-            condition.value.clone_from(&own.value);
-        }
-    }
-    written
 }
 
 /// Arguments to begin a tried call with: the required ones.
