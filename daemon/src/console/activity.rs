@@ -1,5 +1,7 @@
-//! Activity: the audit trail of all nodes, line by line or counted. Its filters are kept in the URL.
+//! Activity: the audit trail of all nodes, line by line or counted. One [`Filter`] is kept in the
+//! URL, and [`Filter::lines`] is the one question from which the rows, the counts and the export follow.
 
+mod counts;
 mod rows;
 
 use super::{
@@ -7,29 +9,21 @@ use super::{
     ui::{
         self, Icon,
         field::{Field, Problems},
-        list::{ROWS, table},
-        words::{self, count},
+        list::ROWS,
+        words::count,
     },
 };
-use crate::{
-    audit::read::{RULE_FIELDS, Totals, check_filter},
-    clock,
-};
+use crate::audit::read::{RULE_FIELDS, check_filter};
 use axum::{Router, response::IntoResponse as _, routing::get};
 use http::{StatusCode, header};
 use maud::{Markup, html};
 use proto::{
-    admin::{
-        sentences::is_search_unfinished,
-        trail::{GetAudit, GetUsage, LINES_MAX, Usage},
-    },
+    admin::trail::{GetAudit, LINES_MAX},
     printable,
 };
 use serde::Deserialize;
 use serde_json::Value;
-use std::time::Duration;
 
-const COUNT_WAIT: Duration = Duration::from_secs(20);
 const TOOL_CALLS: &str = "tools";
 const SHOWN: [(&str, &str); 6] = [
     ("", "Tool calls"),
@@ -103,7 +97,19 @@ fn given(text: &str) -> Option<String> {
 }
 
 impl Filter {
-    fn lines(&self, limit: usize) -> GetAudit {
+    /// A count reads every record that matches, so it begins a day ago unless it is told otherwise.
+    fn since(&self) -> &str {
+        let bounds = [&self.since, &self.until, &self.request];
+        if !self.by.is_empty() && bounds.iter().all(|text| text.trim().is_empty()) {
+            "24h"
+        } else {
+            &self.since
+        }
+    }
+
+    /// The newest lines that match, whichever page is shown.
+    fn lines(&self, visit: &Visit, limit: usize) -> GetAudit {
+        let time = |typed: &str| given(typed).map(|typed| visit.zone.for_api(&typed));
         // A request that is asked for by its id is shown whatever it is.
         let has_only_tools = self.show.is_empty() && self.request.is_empty();
         GetAudit {
@@ -119,34 +125,17 @@ impl Filter {
                 "changes" => given("admin"),
                 _ => None,
             },
-            since: given(&self.since),
-            until: given(&self.until),
+            since: time(self.since()),
+            until: time(&self.until),
             request: given(&self.request),
             limit: u32::try_from(limit).ok(),
-            before: given(&self.before),
             ..GetAudit::default()
         }
     }
 
-    fn usage(&self) -> GetUsage {
-        GetUsage {
-            by: self.by.clone(),
-            grant: given(&self.grant),
-            person: given(&self.person),
-            server: given(&self.server),
-            tool: given(&self.tool),
-            denied: self.show == "denied",
-            failed: self.show == "failed",
-            since: given(&self.since).or(given("24h").filter(|_| self.until.is_empty())),
-            until: given(&self.until),
-            limit: Some(4 * ROWS as u32),
-            ..GetUsage::default()
-        }
-    }
-
     /// The field that a refusal is about.
-    fn blame(&self, failure: &Failure) -> &'static str {
-        match check_filter(&self.lines(1)) {
+    fn blame(&self, visit: &Visit, failure: &Failure) -> &'static str {
+        match check_filter(&self.lines(visit, 1)) {
             Err(error) if failure.status == StatusCode::BAD_REQUEST => error.field,
             _ => "",
         }
@@ -175,9 +164,7 @@ impl Filter {
         html! {
             form.stack #filters role="search" aria-label="Filters" data-auto {
                 div.filters.first {
-                    @if self.by.is_empty() {
-                        (field("search", "Search", &self.search, "An agent, a tool, a server or an argument"))
-                    }
+                    (field("search", "Search", &self.search, "An agent, a tool, a server or an argument"))
                     (Field::new("show", "Show", &self.show).select(&SHOWN))
                     button.button.no-script { "Filter" }
                 }
@@ -195,6 +182,7 @@ impl Filter {
                         (field("request", "Request", &self.request, "its id"))
                         (Field::new("by", "Count", &self.by).select(&groups))
                     }
+                    p.hint #zone { "All times on this page are in the time zone " (visit.zone.name) "." }
                 }
             }
         }
@@ -205,10 +193,12 @@ async fn show(visit: Visit) -> Reply {
     let filter: Filter = visit.query()?;
     let found = match filter.by.is_empty() {
         true => lines(&visit, &filter).await,
-        false => usage(&visit, &filter).await,
+        false => counts::show(&visit, &filter).await,
     };
     let mut problems = Problems::default();
-    let found = found.map_err(|failure| problems.add(filter.blame(&failure), failure.message));
+    let found =
+        found.map_err(|failure| problems.add(filter.blame(&visit, &failure), failure.message));
+    let is_exported = found.is_ok() && filter.by.is_empty();
     let is_live = visit.api.has_gateway() && visit.parts().1.is_empty();
     let delayed = if is_live {
         super::callers::delayed(&visit, |_| true).await
@@ -219,11 +209,10 @@ async fn show(visit: Visit) -> Reply {
     let page = Page::new(Section::Activity, "Activity", body)
         .about(html! { "What agents have done, newest first." });
     let shown = Some(&*filter.show).filter(|show| !show.is_empty());
-    let export = visit.here_with("show", shown.unwrap_or(TOOL_CALLS));
-    let query = export.split_once('?').unwrap_or_default().1;
-    let export = visit.url(&format!("activity.csv?{query}"));
+    let export = [("show", shown.unwrap_or(TOOL_CALLS)), ("before", "")];
+    let export = visit.query_at("activity.csv", &export);
     let page = page.actions(html! {
-        @if filter.by.is_empty() {
+        @if is_exported {
             a.button href=(export) download title={ "The newest " (count(LINES_MAX.into())) " lines that match" } { (Icon::Download) "Export CSV" }
         }
     });
@@ -241,7 +230,7 @@ async fn export(visit: Visit) -> Reply {
         TOOL_CALLS => filter.show.clear(),
         _ => {}
     }
-    let found = visit.call(filter.lines(LINES_MAX as usize)).await?;
+    let found = visit.call(filter.lines(&visit, LINES_MAX as usize)).await?;
     let columns = EXPORTED
         .map(String::from)
         .into_iter()
@@ -280,7 +269,11 @@ async fn export(visit: Visit) -> Reply {
 }
 
 async fn lines(visit: &Visit, filter: &Filter) -> Result<Markup, Failure> {
-    let mut found = followed::lines(visit, filter.lines(ROWS)).await?;
+    let request = GetAudit {
+        before: given(&filter.before),
+        ..filter.lines(visit, ROWS)
+    };
+    let mut found = followed::lines(visit, request).await?;
     rows::note_open_approvals(visit, &mut found.lines).await;
     let is_filtered = !visit.parts().1.is_empty();
     Ok(html! {
@@ -299,81 +292,6 @@ async fn lines(visit: &Visit, filter: &Filter) -> Result<Markup, Failure> {
                     @if let Some(older) = &found.older { a.button.small href=(visit.here_with("before", older)) rel="next" { "Older" (Icon::Forward) } }
                 }
             }
-        }
-    })
-}
-
-/// Asks until all records are counted, or a page has taken too long.
-async fn counted(visit: &Visit, mut request: GetUsage) -> Result<Usage, Failure> {
-    let (limit, began, mut totals) = (request.limit.take(), clock::instant(), Totals::default());
-    loop {
-        let mut part = visit.call(request.clone()).await?;
-        request.after = part.next.clone().filter(|_| part.more);
-        part.remarks.retain(|remark| !is_search_unfinished(remark));
-        totals.add("", part);
-        if request.after.is_none() || clock::since(began) > COUNT_WAIT {
-            let mut usage = totals.finish(limit);
-            usage.remarks.sort();
-            usage.remarks.dedup();
-            let advice = "These counts are too low: not all records were read in time. Narrow the time, or run `tollgate audit --by`.";
-            usage
-                .remarks
-                .splice(..0, request.after.map(|_| advice.to_owned()));
-            return Ok(usage);
-        }
-    }
-}
-
-async fn usage(visit: &Visit, filter: &Filter) -> Result<Markup, Failure> {
-    let request = filter.usage();
-    let (since, most) = (request.since.clone().unwrap_or_default(), request.limit);
-    let found = counted(visit, request).await?;
-    let names: Vec<&str> = filter.by.split(',').collect();
-    // A row leads to the lines that it has counted.
-    let mut kept = vec![
-        (
-            "show",
-            if ["denied", "failed"].contains(&&*filter.show) {
-                &*filter.show
-            } else {
-                ""
-            },
-        ),
-        ("grant", &filter.grant),
-        ("person", &filter.person),
-        ("server", &filter.server),
-        ("tool", &filter.tool),
-        ("since", &since),
-        ("until", &filter.until),
-    ];
-    kept.retain(|(name, _)| !names.contains(name));
-    let headings: Vec<String> = names.iter().map(|name| words::capital(name)).collect();
-    let columns = headings.iter().map(|heading| (heading.as_str(), ""));
-    let columns: Vec<_> = columns
-        .chain([("Calls", "num"), ("Denied", "num")])
-        .collect();
-    let rows = html! {
-        @for row in &found.rows {
-            @let query: Vec<_> = names.iter().copied().zip(row.key.iter().map(String::as_str)).chain(kept.iter().copied()).collect();
-            tr {
-                @for (index, key) in row.key.iter().enumerate() {
-                    td {
-                        @if key.is_empty() { span.muted { "none" } }
-                        @else if index == 0 { a.name href=(visit.url_with("activity", &query)) { (ui::text(key)) } }
-                        @else { (ui::text(key)) }
-                        @if let Some(name) = row.person_name.as_ref().filter(|_| names[index] == "person") { span.muted { " · " (ui::text(name)) } }
-                    }
-                }
-                td.num { (count(row.calls)) }
-                td.num { (count(row.denied)) }
-            }
-        }
-    };
-    Ok(html! {
-        (ui::gaps(&found.unheard, &found.remarks))
-        div.card #usage {
-            @if found.rows.is_empty() { (ui::nothing("No call matches.")) } @else { (table(&columns, rows)) }
-            @if most == Some(found.rows.len() as u32) { footer.muted.small { (ui::message("These have the most calls. `tollgate audit --by` lists more.")) } }
         }
     })
 }

@@ -203,6 +203,7 @@ async fn route(
         base: session.base(is_tls),
         is_refresh: head.headers.contains_key("tollgate-live"),
         is_form: head.method == Method::POST,
+        zone: super::zone::ReaderZone::of(&head.headers),
         console: console.clone(),
         api,
         is_tls,

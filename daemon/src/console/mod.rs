@@ -35,6 +35,7 @@ mod stops;
 pub mod ui;
 mod usage;
 mod visit;
+mod zone;
 
 pub use layout::{Page, Section};
 pub use loopback::Showcase;

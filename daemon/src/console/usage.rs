@@ -1,16 +1,20 @@
 //! Usage: what each grant, person, server or tool has called and cost in a period.
 
 use super::{
-    Page, Reply, Section, Visit, grants,
+    Failure, Page, Reply, Section, Visit, grants,
     ui::{
         self, Icon,
         chart::{Chart, Marks, Series},
-        field::{Field, Problems},
+        field::{Field, Problems, hidden},
         list::table,
         words::{self, count},
     },
 };
-use crate::admin::usage::csv;
+use crate::{
+    admin::usage::csv,
+    audit::totals::{Day, period},
+    clock,
+};
 use axum::{Router, response::IntoResponse as _, routing::get};
 use http::header;
 use maud::{Markup, html};
@@ -29,6 +33,8 @@ const PERIODS: [(&str, &str); 6] = [
     ("30d", "Last 30 days"),
     ("365d", "Last 365 days"),
 ];
+/// The period of a filter with a first day.
+const OWN_DAYS: (&str, &str) = ("days", "The days below");
 const GROUPS: [(&str, &str); 7] = [
     ("", "Grant"),
     ("person", "Person"),
@@ -49,8 +55,11 @@ pub(super) fn router() -> Router {
 #[serde(default)]
 struct Filter {
     period: String,
-    /// These two take the place of `period`.
+    /// Whether the form has shown [`OWN_DAYS`]. Another period was then chosen after the days.
+    had_days: bool,
+    /// Takes the place of `period`.
     from: String,
+    /// Ends `period`, or the days since `from`.
     to: String,
     by: String,
     grant: String,
@@ -60,20 +69,48 @@ struct Filter {
 }
 
 impl Filter {
+    /// The filter in the address, with whichever of the period and the first day was chosen last.
+    fn read(visit: &Visit) -> Result<Self, Failure> {
+        let mut filter: Self = visit.query()?;
+        if filter.had_days && filter.period != OWN_DAYS.0 {
+            filter.from.clear();
+            filter.to.clear();
+        }
+        filter.had_days = !filter.from.trim().is_empty();
+        if filter.had_days {
+            OWN_DAYS.0.clone_into(&mut filter.period);
+        } else if filter.period == OWN_DAYS.0 {
+            filter.period.clear();
+        }
+        Ok(filter)
+    }
+
     fn request(&self, limit: Option<u32>) -> GetTotals {
         let given = |text: &str| Some(text.trim().to_owned()).filter(|own| !own.is_empty());
-        let period = given(&self.period).filter(|_| given(&self.from).is_none());
-        let month = period.clone().filter(|own| own == "last");
+        let mut days = GetTotals::default();
+        match &*self.period {
+            _ if self.had_days => days.from = given(&self.from),
+            "" | "last" => days.month = given(&self.period),
+            since => days.from = given(since),
+        }
+        days.to = given(&self.to);
+        // The API takes a month or days, so a month with a last day becomes its first day.
+        if days.from.is_none() && days.to.is_some() {
+            let month = GetTotals {
+                month: days.month.take(),
+                ..GetTotals::default()
+            };
+            let month = period(&month, Day::of(clock::now().unix_ms));
+            days.from = month.ok().map(|month| month.start().to_string());
+        }
         GetTotals {
-            from: given(&self.from).or(period.filter(|_| month.is_none())),
-            month,
-            to: given(&self.to),
             by: given(&self.by).unwrap_or_else(|| "grant".to_owned()),
             grant: given(&self.grant),
             person: given(&self.person),
             server: given(&self.server),
             tool: given(&self.tool),
             limit,
+            ..days
         }
     }
 
@@ -87,13 +124,16 @@ impl Filter {
             ("tool", "Tool", &self.tool, "any"),
         ];
         let has_further = further.iter().any(|(_, _, value, _)| !value.is_empty());
+        let own_days = self.had_days.then_some(OWN_DAYS);
+        let periods: Vec<_> = PERIODS.into_iter().chain(own_days).collect();
         html! {
             form.stack #filters role="search" aria-label="Filters" data-auto {
                 div.filters.pair {
-                    (Field::new("period", "Period", &self.period).select(&PERIODS))
+                    (Field::new("period", "Period", &self.period).select(&periods))
                     (Field::new("by", "By", &self.by).select(&GROUPS))
                     button.button.no-script { "Show" }
                 }
+                @if self.had_days { (hidden("had_days", "true")) }
                 details.more #further open[has_further] {
                     summary { "Other days, and filters" }
                     div.filters { @for (name, label, value, example) in further { (Field::new(name, label, value).placeholder(example)) } }
@@ -104,7 +144,7 @@ impl Filter {
 }
 
 async fn show(visit: Visit) -> Reply {
-    let filter: Filter = visit.query()?;
+    let filter = Filter::read(&visit)?;
     let mut problems = Problems::default();
     let totals = visit.call(filter.request(Some(ROWS))).await;
     let totals = problems.check("", totals.map_err(|failure| failure.message));
@@ -114,22 +154,22 @@ async fn show(visit: Visit) -> Reply {
             (ui::gaps(&totals.unheard, &totals.remarks))
             (figures(&totals.total))
             (charts(totals))
-            div.card #rows { (rows(&visit, &filter, totals)) }
+            div.card #rows { (rows(&visit, totals)) }
         }
     };
-    let export = visit.url(&format!("usage.csv?{}", visit.parts().1));
+    let export = visit.query_at("usage.csv", &[]);
     let about = totals
         .as_ref()
         .map(|own| format!("From {} to {}, in days of UTC.", ends(own)[0], ends(own)[1]));
     let page =
         Page::new(Section::Usage, "Usage", body).about(html! { (about.unwrap_or_default()) });
     Ok(page
-        .actions(html! { a.button href=(export) download { (Icon::Download) "Export CSV" } })
+        .actions(html! { @if totals.is_some() { a.button href=(export) download { (Icon::Download) "Export CSV" } } })
         .into())
 }
 
 async fn export(visit: Visit) -> Reply {
-    let totals = visit.call(visit.query::<Filter>()?.request(None)).await?;
+    let totals = visit.call(Filter::read(&visit)?.request(None)).await?;
     let [first, last] = ends(&totals);
     let attachment = format!("attachment; filename=usage-{first}-to-{last}.csv");
     let headers = [
@@ -196,7 +236,7 @@ fn charts(totals: &Totals) -> Markup {
     }
 }
 
-fn rows(visit: &Visit, filter: &Filter, totals: &Totals) -> Markup {
+fn rows(visit: &Visit, totals: &Totals) -> Markup {
     if totals.rows.is_empty() {
         return ui::nothing("No tool was called in these days.");
     }
@@ -216,38 +256,49 @@ fn rows(visit: &Visit, filter: &Filter, totals: &Totals) -> Markup {
         .map(|own| (own.as_str(), ""))
         .chain(figures)
         .collect();
+    let costs = aligned(totals.rows.iter().map(|row| &*row.sums.cost));
     let rows = html! {
-        @for row in &totals.rows {
+        @for (row, cost) in totals.rows.iter().zip(costs) {
             tr {
-                @for (group, value) in totals.by.iter().zip(&row.key) { td.key { (cell(visit, filter, totals, row, group, value)) } }
+                @for column in 0..totals.by.len().min(row.key.len()) { td.key { (cell(visit, totals, row, column)) } }
                 td.num { (count(row.sums.calls)) }
                 td.num.wide { (count(row.sums.denied)) }
                 td.num.wide { (count(row.sums.failed)) }
-                td.num { (words::amount(&row.sums.cost)) }
+                td.num { (cost) }
             }
         }
     };
     table(&columns, rows)
 }
 
-fn cell(
-    visit: &Visit,
-    filter: &Filter,
-    totals: &Totals,
-    row: &TotalsRow,
-    group: &str,
-    value: &str,
-) -> Markup {
-    let period = [
-        ("period", &*filter.period),
-        ("from", &filter.from),
-        ("to", &filter.to),
-    ];
+/// The amounts of a column, each with as many decimals as the most exact one needs.
+fn aligned<'a>(amounts: impl Iterator<Item = &'a str>) -> Vec<String> {
+    let parts = amounts.map(|amount| amount.split_once('.').unwrap_or((amount, "")));
+    let parts: Vec<_> = parts.collect();
+    let places = parts.iter().map(|(_, decimals)| decimals.len()).max();
+    let padded = |(whole, decimals): &(&str, &str)| match places {
+        None | Some(0) => words::amount(whole),
+        Some(places) => words::amount(&format!(
+            "{whole}.{decimals:0<width$}",
+            width = places.max(2)
+        )),
+    };
+    parts.iter().map(padded).collect()
+}
+
+fn cell(visit: &Visit, totals: &Totals, row: &TotalsRow, column: usize) -> Markup {
+    let (group, value) = (&*totals.by[column], &*row.key[column]);
+    // A link keeps the filter, and adds the row's values up to its own.
     let closer = |by| {
-        visit.url_with(
-            "usage",
-            &[&period[..], &[(group, value), ("by", by)]].concat(),
-        )
+        let mut changes = vec![("by", by)];
+        for (group, value) in totals.by.iter().zip(&row.key[..=column]) {
+            if group == "day" {
+                changes.extend([("period", OWN_DAYS.0), ("from", &**value), ("to", &**value)]);
+            } else {
+                changes.push((&**group, &**value));
+            }
+        }
+        visit.query_at("usage", &changes)
     };
     html! {
         @match group {

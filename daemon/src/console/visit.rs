@@ -6,6 +6,7 @@ use super::{
     guard::FORM_TOKEN,
     session::Session,
     ui::{self, Icon, Tone, field::hidden},
+    zone::ReaderZone,
 };
 use crate::admin::{AdminError, Api, Caller, Handler, LocalRules};
 use axum::{
@@ -41,6 +42,7 @@ pub struct VisitData {
     /// Whether the script asks for a page that it shows already.
     pub(super) is_refresh: bool,
     pub(super) is_form: bool,
+    pub(super) zone: ReaderZone,
     /// The body of a POST, whose token was checked.
     pub(super) form: Bytes,
 }
@@ -96,10 +98,12 @@ impl Visit {
     /// A person's name for this reader. Whoever has come by a link is only known by a user id.
     pub(super) fn name_of<'n>(&self, name: &'n str) -> Cow<'n, str> {
         let is_user_id = name == "local" || name.starts_with("uid:");
-        ui::text(if is_user_id && name == &*self.caller.name {
+        ui::text(if !is_user_id {
+            name
+        } else if name == &*self.caller.name {
             "You"
         } else {
-            name
+            "a local admin"
         })
     }
 
@@ -143,12 +147,18 @@ impl Visit {
 
     /// The address of this page with another value of one parameter.
     pub fn here_with(&self, name: &str, value: &str) -> String {
-        let (path, query) = self.parts();
-        let others: Vec<_> = form_urlencoded::parse(query.as_bytes())
-            .filter(|(key, _)| key != name)
+        self.query_at(self.parts().0, &[(name, value)])
+    }
+
+    /// The address of a page with this page's query, in which some values are replaced. Links and
+    /// exports that are made so lose no part of a filter.
+    pub fn query_at(&self, path: &str, changes: &[(&str, &str)]) -> String {
+        let others: Vec<_> = form_urlencoded::parse(self.parts().1.as_bytes())
+            .filter(|(key, _)| changes.iter().all(|(name, _)| key != name))
             .collect();
         let others = others.iter().map(|(key, value)| (&**key, &**value));
-        self.url_with(path, &others.chain([(name, value)]).collect::<Vec<_>>())
+        let query: Vec<_> = others.chain(changes.iter().copied()).collect();
+        self.url_with(path, &query)
     }
 
     pub(super) fn parts(&self) -> (&str, &str) {

@@ -111,7 +111,6 @@ fn details(visit: &Visit, line: &AuditLine) -> Markup {
             "Reason",
             other(line, "reason").filter(|_| line.decision.is_none()),
         ),
-        ("By", other(line, "by")),
         ("Detail", other(line, "detail")),
         ("From", other(line, "source")),
         ("Node", line.node.as_deref().filter(|_| has_ids)),
@@ -155,6 +154,7 @@ fn details(visit: &Visit, line: &AuditLine) -> Markup {
                     }
                 } } }
             }
+            @if let Some(by) = other(line, "by") { dt { "By" } dd { (ui::author(by)) } }
             @for (name, value) in plain { @if let Some(value) = value { dt { (name) } dd { (ui::message(value)) } } }
             @if let Some(us) = line.latency_us.filter(|_| line.has_waited()) { dt { "Took" } dd { (words::latency(us)) ", with the wait for approval" } }
             dt { "Time" } dd { code { (ui::text(&line.time)) } }

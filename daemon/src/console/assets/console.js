@@ -12,6 +12,8 @@
 
 const root = document.documentElement;
 root.classList.add("script");
+// The gateway reads the times in filters in the zone in which `localise` shows them.
+document.cookie = `tollgate-zone=${Intl.DateTimeFormat().resolvedOptions().timeZone}:${-new Date().getTimezoneOffset()}; Path=/; SameSite=Strict`;
 
 const TYPING_PAUSE_MS = 250;
 const STEADY_MS = 500;

@@ -87,7 +87,8 @@ impl Census {
         }
     }
 
-    fn row(&self, entry: Entry) -> UsageRow {
+    /// The row that counts this one line.
+    pub fn row(&self, entry: Entry) -> UsageRow {
         let key = self.by.iter().map(|group| match group {
             Group::Grant => &entry.grant,
             Group::Person => &entry.person,

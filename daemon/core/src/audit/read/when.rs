@@ -6,7 +6,7 @@ use jiff::{
     civil::{DateTime, Time},
     tz::TimeZone,
 };
-use proto::time::unit_suffix;
+use proto::time::{rfc3339, unit_suffix};
 use std::{env, path::Path};
 
 /// Longest file of a time zone, bytes.
@@ -16,10 +16,26 @@ const ZONE_BYTES: u64 = 1 << 20;
 pub fn zone() -> TimeZone {
     let named = env::var("TZ").unwrap_or_else(|_| "/etc/localtime".into());
     let name = named.trim_start_matches(':');
-    let data = file::regular(&Path::new("/usr/share/zoneinfo").join(name), ZONE_BYTES);
-    let zone = data.ok().and_then(|data| TimeZone::tzif(name, &data).ok());
-    zone.or_else(|| TimeZone::posix(name).ok())
+    named_zone(name)
+        .or_else(|| TimeZone::posix(name).ok())
         .unwrap_or_else(crate::base::sys::default_zone)
+}
+
+/// A zone of this machine's database, such as `Europe/Berlin`, or the one in a file.
+pub fn named_zone(name: &str) -> Option<TimeZone> {
+    let data = file::regular(&Path::new("/usr/share/zoneinfo").join(name), ZONE_BYTES);
+    TimeZone::tzif(name, &data.ok()?).ok()
+}
+
+/// A text that means in UTC what this one means in `zone`. A span such as `1h` stays, so that it
+/// moves on with the clock, and so does a mistake.
+pub fn in_utc(text: &str, zone: &TimeZone) -> String {
+    let now = clock::timestamp();
+    let [local, utc] = [zone, &TimeZone::UTC].map(|zone| moment(text.trim(), now, zone));
+    match local {
+        Some(at) if local != utc => rfc3339(at.max(0) as u64),
+        _ => text.to_owned(),
+    }
 }
 
 /// Milliseconds since 1970.
@@ -38,7 +54,20 @@ fn moment(text: &str, now: Timestamp, zone: &TimeZone) -> Option<i64> {
     if let Ok(at) = text.parse::<Timestamp>() {
         return Some(at.as_millisecond());
     }
+    // The dashboard's rows have times such as `09:30:00 UTC` and `Mar 1 09:30:00`.
+    let utc = TimeZone::UTC;
+    let (text, zone) = match text.rsplit_once(' ') {
+        Some((time, "UTC")) => (time, &utc),
+        _ => (text, zone),
+    };
     let today = zone.to_datetime(now).date();
+    let in_year = |year| DateTime::strptime("%Y %b %d %H:%M:%S", format!("{year} {text}")).ok();
+    let mut recent = [today.year(), today.year() - 1]
+        .into_iter()
+        .filter_map(in_year);
+    if let Some(local) = recent.find(|local| local.date() <= today) {
+        return Some(zone.to_timestamp(local).ok()?.as_millisecond());
+    }
     let (day, time) = text.split_once(' ').unwrap_or((text, "00:00"));
     let time_of_day = |text: &str| {
         let (hour, rest) = text.trim().split_once(':')?;
