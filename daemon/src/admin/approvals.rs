@@ -259,5 +259,11 @@ fn failed(id: &str, error: ApprovalError) -> ChangeError {
         ApprovalError::Refused(_) => StatusCode::CONFLICT,
         ApprovalError::Directory(_) => StatusCode::INTERNAL_SERVER_ERROR,
     };
-    ChangeError::refused((status, format!("{id}: {error}")))
+    let why = match error {
+        ApprovalError::Refused(Refusal::Is(_)) => {
+            format!("the approval {id} can no longer be answered, because {error} already")
+        }
+        _ => format!("approval {id}: {error}"),
+    };
+    ChangeError::refused((status, why))
 }

@@ -88,6 +88,12 @@ impl Notice {
     pub(super) fn refused(rule: &str, id: Option<&str>, by: &str, note: &str) -> Self {
         let note = note.trim().trim_end_matches('.');
         let colon = if note.is_empty() { "" } else { ": " };
+        // The admin socket knows only a user id, which says nothing to an agent or its user.
+        let by = if by.starts_with("uid:") {
+            "a local admin"
+        } else {
+            by
+        };
         let text = format!("[REFUSED] by {by}{colon}{note}. Do not try again.");
         Self::new(rule, id, "refused", text)
     }
