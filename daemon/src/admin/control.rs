@@ -50,6 +50,10 @@ pub(super) async fn put(
             format!("the document of {a_kind} is a JSON object: {error}"),
         )
     })?;
+    let document = match kind {
+        Kind::Server => super::masked::restored(state, name, document)?,
+        _ => document.to_vec(),
+    };
     let revokes = kind == Kind::Grant
         && object
             .get("revoked")
@@ -246,6 +250,12 @@ async fn written(
     if kind == Kind::Grant {
         let warnings = imported::warn_of_other_nodes(state, vec![name.to_owned()]).await;
         written.remarks.extend(warnings);
+        let idle = state.views.load().and_then(|view| {
+            let mut grants = view.grants.values();
+            grants.find(|grant| *grant.id == *name)?.idle_budget()
+        });
+        let idle = idle.map(|sentence| format!("warning: {sentence}"));
+        written.remarks.extend(idle);
     }
     Ok(written)
 }

@@ -1,7 +1,7 @@
 //! Grants, policies and servers: those of the files beside those of the cluster. Rows are chosen and sorted as references,
 //! and only those that are shown are written out.
 
-use super::{AdminState, error::AdminError, guard::Caller, show};
+use super::{AdminState, error::AdminError, guard::Caller, masked::mask, show};
 use crate::{
     clock,
     config::without_secrets,
@@ -289,21 +289,6 @@ fn masked(kind: Kind, body: &[u8], caller: &Caller) -> String {
         hide_settings(&mut document);
     }
     serde_json::to_string_pretty(&document).unwrap_or_default()
-}
-
-fn mask(value: &mut Value) {
-    match value {
-        Value::String(text) if text.starts_with("sha256:") => *text = show::shortened(text),
-        // Queries often hold keys.
-        Value::String(text) if text.starts_with("http") && text.contains('?') => {
-            let end = text.find('?').unwrap_or(text.len());
-            text.truncate(end);
-            text.push_str("?…");
-        }
-        Value::Array(items) => items.iter_mut().for_each(mask),
-        Value::Object(entries) => entries.values_mut().for_each(mask),
-        _ => {}
-    }
 }
 
 /// Keys are put into arguments, variables, headers and paths under any name, so only texts that are known to be plain stay.

@@ -41,6 +41,7 @@ mod listen;
 mod lists;
 mod local;
 mod marks;
+mod masked;
 mod names;
 pub mod nodes;
 mod offboarding;

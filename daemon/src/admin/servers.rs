@@ -347,7 +347,7 @@ async fn read(state: &AdminState, name: &str, document: &[u8]) -> Result<Server,
     let (reply, replied) = oneshot::channel();
     let request = ViewRequest::ReadServer {
         name: name.to_owned(),
-        document: document.to_vec(),
+        document: super::masked::restored(state, name, document)?,
         reply,
     };
     let _ = state.manager.send(request).await;

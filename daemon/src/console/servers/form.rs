@@ -58,6 +58,8 @@ pub(super) struct Form {
     pub variable: String,
     /// The version that is changed, `file`, or empty for a new server.
     pub version: String,
+    /// The document of that version as JSON, to tell this person's changes from somebody else's.
+    pub opened: String,
     /// Whether the connection is only tried.
     pub test: bool,
 }
@@ -79,6 +81,7 @@ impl Default for Form {
             prefix: String::new(),
             variable: String::new(),
             version: String::new(),
+            opened: String::new(),
             test: false,
         }
     }
@@ -203,6 +206,11 @@ pub(super) fn page(visit: &Visit, form: &Form, problems: &Problems, result: Mark
     } else {
         ALLOW_COMMANDS
     };
+    let document_hint = if is_new {
+        "A client's `mcpServers` block, or the keys of one server. A secret that you write in it is stored encrypted."
+    } else {
+        "A secret that you write here is stored encrypted. Leave `?…` as it is to keep the hidden query of a URL. Prices also have fields on the server's page."
+    };
     // The other forms would drop the keys that they have no field for.
     kinds.retain(|(kind, _)| *kind == "document" || is_new || is_file);
     let field = |name, label, value| Field::new(name, label, value).problems(problems);
@@ -214,7 +222,7 @@ pub(super) fn page(visit: &Visit, form: &Form, problems: &Problems, result: Mark
     let body = html! {
         form.card.narrow #server method="post" action=(visit.url("servers/save")) data-in-place {
             div.stack.pad {
-                (visit.token()) (hidden("version", &form.version)) (problems.general())
+                (visit.token()) (hidden("version", &form.version)) (hidden("opened", &form.opened)) (problems.general())
                 @if is_file {
                     (resources::file_notice(Kind::Server))
                     p.muted { "The query of a URL and the arguments of a command may hold keys, and are not shown. Add them again to what you change." }
@@ -227,7 +235,7 @@ pub(super) fn page(visit: &Visit, form: &Form, problems: &Problems, result: Mark
                 @if kinds.len() > 2 {
                     div.for-command { (field("command", "Command", &form.command).placeholder("npx -y @modelcontextprotocol/server-memory").hint(command_hint)) }
                 }
-                div.for-document { (field("document", "Document", &form.document).area(10).hint("A client's `mcpServers` block, or the keys of one server. A secret that you write in it is stored encrypted.")) }
+                div.for-document { (field("document", "Document", &form.document).area(10).hint(document_hint)) }
                 @if allows_commands && is_new {
                     div.not-for-url { (ui::field::checkbox("same_user", "Run commands as the gateway's own user, who can read its files and secrets", form.same_user)) }
                 }
@@ -286,6 +294,7 @@ pub(super) async fn change(visit: Visit) -> Reply {
     };
     match server.version.zip(document) {
         Some((version, document)) => {
+            form.opened.clone_from(&document);
             let document = serde_json::from_str::<Value>(&document)
                 .map_or(document, |read| config::yaml(&read));
             (form.kind, form.document, form.version) =

@@ -1,9 +1,11 @@
 //! Servers: their health and their tools.
 
 pub(super) mod changes;
+mod conflict;
 mod connections;
 mod form;
 mod pasted;
+mod prices;
 mod save;
 
 use super::{
@@ -52,6 +54,7 @@ pub(super) fn router() -> Router {
         .route("/servers/accept", post(changes::accept))
         .route("/servers/settle", post(settle))
         .route("/servers/save", post(save::save))
+        .route("/servers/price", post(prices::save))
         .route("/servers/test", post(test))
         .route("/servers/connect", post(connections::connect))
         .route("/servers/disconnect", post(connections::disconnect))
@@ -161,7 +164,7 @@ async fn show(visit: Visit) -> Reply {
         visit.query::<resources::Named>()?.name,
         visit.query::<Listing>()?,
     );
-    let (server, _) = resources::one(&visit, Kind::Server, &name).await?;
+    let (server, document) = resources::one(&visit, Kind::Server, &name).await?;
     let tools = GetTools {
         server: name.clone(),
         search: listing.text(),
@@ -190,6 +193,15 @@ async fn show(visit: Visit) -> Reply {
     let mut sessions = sessions.map(|held| held.sessions).unwrap_or_default();
     sessions.retain(|session| session.server == name);
     let is_ill = matches!(health.state, HealthState::Failing | HealthState::Degraded);
+    let unknown = Tools::default();
+    let listed = tools.as_ref().and_then(|tools| tools.as_ref().ok());
+    let document = document.filter(|_| server.version.is_some());
+    let prices = prices::card(
+        &visit,
+        &name,
+        document.as_deref(),
+        listed.unwrap_or(&unknown),
+    );
     let body = html! {
         (resources::why_not_active(&server))
         @if let Some(why) = health.last_error.as_ref().filter(|_| is_ill) {
@@ -204,6 +216,7 @@ async fn show(visit: Visit) -> Reply {
         (connections)
         (grants)
         (tool_card(&visit, &name, &listing, tools))
+        (prices)
         (recent)
         @if !sessions.is_empty() { (session_card(&visit, &sessions)) }
     };
@@ -319,7 +332,7 @@ fn tool_row(visit: &Visit, server: &str, tool: &Tool, found: &Tools) -> Markup {
             td { div.row.unbroken { (ui::badge(tone, tool.risk.as_str())) (settle_button(visit, server, tool)) } }
             td.wider.muted.small { (ui::message(&tool.reason)) }
             @if let Some(prices) = &found.prices {
-                td.key { @match prices.get(&tool.name) { Some(price) => (ui::text(price)), None => span.muted { "no price" } } }
+                td.key { @match prices.get(&tool.name) { Some(price) => (ui::text(price)), None => span.muted.nowrap { "no price" } } }
             }
         }
     }

@@ -94,9 +94,6 @@ pub(super) fn is_command(text: &str) -> bool {
 }
 
 pub(super) fn document(text: &str) -> Result<Vec<PastedServer>, String> {
-    if text.contains('…') {
-        return Err("What may hold a key, such as the query of a URL, is not shown: write it again in the place of `…`.".to_owned());
-    }
     let read = |text: &str| doc::parse(text).and_then(|node| doc::from_node::<Value>(&node));
     // People also copy the members of an object without its braces.
     let document = read(text).or_else(|problems| {

@@ -1,6 +1,7 @@
 //! Tests or stores the servers that the form describes, with their secrets sealed.
 
 use super::{
+    conflict,
     form::{ALLOW_COMMANDS, Form, file_text, page},
     url, verdict,
 };
@@ -235,6 +236,13 @@ pub(super) async fn save(visit: Visit) -> Reply {
             }
         };
         let outcome = act(&visit, &form, &name, &mut server).await;
+        if outcome.is_err()
+            && !form.test
+            && let Some(notice) = Box::pin(conflict::catch_up(&visit, &mut form, &server)).await
+        {
+            let page = page(&visit, &form, &problems, notice);
+            return Ok(page.refused_if(true).into());
+        }
         if form.test || outcome.is_err() {
             unsaved.insert(name.clone(), server.clone());
         }

@@ -2,12 +2,15 @@
 
 mod accounts;
 mod activity;
+mod choices;
+mod filters;
 mod forms;
 mod guards;
 mod one_person;
 mod pasting;
 mod readers;
 mod rules;
+mod server_changes;
 mod strangers;
 mod trying;
 

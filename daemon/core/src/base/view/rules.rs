@@ -156,6 +156,23 @@ fn policies(grant: &Grant) -> impl Iterator<Item = &Policy> {
         .filter_map(|binding| binding.policy.as_deref())
 }
 
+impl Grant {
+    /// A sentence if the grant has a budget that no call can be charged to.
+    pub fn idle_budget(&self) -> Option<String> {
+        let bindings = self.servers.values();
+        let prices = bindings.flat_map(|binding| &binding.server.rules.prices);
+        let has_price = prices
+            .flat_map(|prices| &prices.written)
+            .any(|(_, price)| price.units > 0);
+        (self.terms.budget.is_some() && !self.revoked && !has_price).then(|| {
+            format!(
+                "grant {}: its budget counts nothing, because none of its servers has `prices`",
+                self.id
+            )
+        })
+    }
+}
+
 impl View {
     /// The policies that a caller has at any server: those of its grant, or of every grant that is for the person.
     pub fn policies_of<'v>(
@@ -209,29 +226,6 @@ impl View {
         policies.flat_map(|used| used.policy.limits_for_upgrade())
     }
 
-    /// Sentences about budgets that no price can reach.
-    fn idle_budgets(&self) -> impl Iterator<Item = String> {
-        let has_price = |grant: &Grant| {
-            let prices = grant
-                .servers
-                .values()
-                .flat_map(|own| &own.server.rules.prices);
-            prices
-                .flat_map(|own| &own.written)
-                .any(|(_, price)| price.units > 0)
-        };
-        let grants = self
-            .grants
-            .values()
-            .filter(|own| own.terms.budget.is_some() && !own.revoked);
-        grants.filter(move |grant| !has_price(grant)).map(|grant| {
-            format!(
-                "grant {}: its budget counts nothing, because none of its servers has `prices`",
-                grant.id
-            )
-        })
-    }
-
     /// Sentences about policies that do not fit a server or a grant which they are bound to.
     fn misplaced_rules(&self) -> BTreeSet<String> {
         let (mut sentences, mut seen) = (BTreeSet::new(), HashSet::new());
@@ -265,7 +259,7 @@ impl View {
     /// a claim of a caller who has none, or a tool under the name of its override.
     pub fn idle_rules(&self) -> BTreeSet<String> {
         let mut sentences = self.misplaced_rules();
-        sentences.extend(self.idle_budgets());
+        sentences.extend(self.grants.values().filter_map(|grant| grant.idle_budget()));
         let used = || self.policies.values().map(|used| &*used.policy);
         for policy in used() {
             if policy.has_posture() && policy.check_method("tools/list").is_err() {

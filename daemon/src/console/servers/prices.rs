@@ -1,0 +1,156 @@
+//! The card of a server's prices. Its form changes one price, and keeps the rest of the server.
+
+use crate::{
+    config::raw::Money,
+    console::{
+        Failure, Reply, Visit, resources,
+        ui::{
+            self, Tone,
+            field::{Field, hidden},
+            list::table,
+        },
+    },
+};
+use http::StatusCode;
+use maud::{Markup, html};
+use proto::{
+    admin::{
+        control::{Put, Written},
+        servers::Tools,
+    },
+    control::Kind,
+};
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+/// Most prices that are listed. The table of tools has every tool's price.
+const LISTED_MAX: usize = 50;
+
+/// The form. The page's address can fill it in.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct PriceForm {
+    name: String,
+    tool: String,
+    price: String,
+    times: String,
+    remove: bool,
+}
+
+impl PriceForm {
+    fn url(&self, visit: &Visit) -> String {
+        let query = [
+            ("name", &*self.name),
+            ("tool", &self.tool),
+            ("price", &self.price),
+            ("times", &self.times),
+        ];
+        visit.url_with("servers/show", &query)
+    }
+
+    /// The value under `prices`.
+    fn entry(&self) -> Result<Value, String> {
+        if self.tool.trim().is_empty() {
+            return Err("Name a tool, or write `*` for all tools.".to_owned());
+        }
+        let price: Money = self.price.parse()?;
+        Ok(match self.times.trim().trim_start_matches("args.") {
+            "" => json!(price),
+            argument => json!({ "price": price, "times": format!("args.{argument}") }),
+        })
+    }
+}
+
+/// `document` is that of a server which the cluster stores.
+pub(super) fn card(visit: &Visit, name: &str, document: Option<&str>, tools: &Tools) -> Markup {
+    let form: PriceForm = visit.query().unwrap_or_default();
+    let is_editable = document.is_some() && visit.may_add();
+    let server: Value = serde_json::from_str(document.unwrap_or_default()).unwrap_or_default();
+    let prices = server["prices"].as_object().cloned().unwrap_or_default();
+    let action = visit.url("servers/price");
+    let rows = html! { @for (tool, entry) in prices.iter().take(LISTED_MAX) {
+        @let shown = PriceForm {
+            name: name.to_owned(),
+            tool: tool.clone(),
+            price: entry.get("price").unwrap_or(entry).as_f64().unwrap_or_default().to_string(),
+            times: entry["times"].as_str().unwrap_or_default().to_owned(),
+            remove: false,
+        };
+        tr {
+            td.key { b { (ui::text(tool)) } }
+            td.key { (shown.price) @if !shown.times.is_empty() { " × " (ui::text(&shown.times)) } }
+            td.num { @if is_editable {
+                form.row.unbroken method="post" action=(action) data-in-place {
+                    (visit.token()) (hidden("name", name)) (hidden("tool", tool))
+                    a.button.small.push href={ (shown.url(visit)) "#price" } { "Edit" }
+                    button.button.small name="remove" value="true" { "Remove" }
+                }
+            } }
+        }
+    } };
+    let body = html! {
+        @if !prices.is_empty() { (table(&[("Tool or pattern", ""), ("Price of a call", ""), ("", "")], rows)) }
+        div.pad.stack.tight {
+            @if prices.len() > LISTED_MAX { p.muted { "The server has " (prices.len() - LISTED_MAX) " more prices." } }
+            @for warning in tools.warnings.iter().take(LISTED_MAX) { (ui::notice(Tone::Warn, ui::message(&ui::words::capital(warning)))) }
+            p.muted {
+                "A grant's budget counts only the calls of tools that have a price."
+                @if document.is_none() { " This server is defined in a file: write its " code { "prices" } " there." }
+            }
+            @if is_editable {
+                form.filters #price method="post" action=(action) data-in-place {
+                    (visit.token()) (hidden("name", name))
+                    (Field::new("tool", "Tool", &form.tool).placeholder("A name, or *").suggest("priced-tools"))
+                    (Field::new("price", "Price", &form.price).placeholder("0.04"))
+                    (Field::new("times", "Times argument", &form.times).placeholder("none"))
+                    button.button { "Set the price" }
+                }
+                datalist #priced-tools { @for tool in &tools.tools { option value=(tool.name) {} } }
+            }
+        }
+    };
+    ui::card("Prices", html! {}, body)
+}
+
+async fn write(visit: &Visit, form: &PriceForm) -> Result<Written, Failure> {
+    let refused = |why: String| Failure::new(StatusCode::UNPROCESSABLE_ENTITY, why);
+    let (server, document) = resources::one(visit, Kind::Server, &form.name).await?;
+    let document = document.and_then(|text| serde_json::from_str(&text).ok());
+    let mut keys: serde_json::Map<_, _> =
+        document.ok_or_else(|| refused("This server is defined in a file.".to_owned()))?;
+    let prices = keys.get("prices").and_then(Value::as_object);
+    let mut prices = prices.cloned().unwrap_or_default();
+    if form.remove {
+        prices.remove(&form.tool);
+    } else {
+        prices.insert(form.tool.trim().to_owned(), form.entry().map_err(refused)?);
+    }
+    if prices.is_empty() {
+        keys.remove("prices");
+    } else {
+        keys.insert("prices".to_owned(), prices.into());
+    }
+    let put = Put {
+        kind: Kind::Server,
+        name: form.name.clone(),
+        if_version: server.version,
+    };
+    visit.call_with(put, Value::Object(keys).to_string()).await
+}
+
+pub(super) async fn save(visit: Visit) -> Reply {
+    visit.require::<Put>()?;
+    let form: PriceForm = visit.form()?;
+    let verb = if form.remove { "removed" } else { "saved" };
+    match write(&visit, &form).await {
+        Ok(written) => {
+            let sentence = format!("The price of `{}` is {verb}.", form.tool.trim());
+            resources::report(&visit, &super::url(&visit, &form.name), sentence, &written)
+        }
+        Err(failure) => {
+            let why = resources::without_places(&failure.message);
+            let sentence = format!("The price is not {verb}. {why}");
+            visit.redirect(&form.url(&visit), Tone::Bad, sentence)
+        }
+    }
+}
