@@ -11,7 +11,7 @@ const PHONE = { width: 390, height: 844 };
 const COMMAND_LINE = `NO_COLOR=1 "${process.env.TOLLGATE}" demo server --stdio --tools echo`;
 
 const browser = await require("playwright-core").chromium.launch({ executablePath: process.env.CHROMIUM });
-const context = await browser.newContext({ viewport: WIDE, permissions: ["clipboard-read", "clipboard-write"] });
+const context = await browser.newContext({ viewport: WIDE, timezoneId: "America/New_York", permissions: ["clipboard-read", "clipboard-write"] });
 context.setDefaultTimeout(PATIENCE_MS);
 await context.addInitScript(require("axe-core").source);
 const page = await context.newPage();
@@ -118,12 +118,20 @@ async function fromAnEmptyGateway() {
     await shown(/It answered in \d+ ms, with \d+ tools/);
     await button("Add server").click();
     await shown("get-sum");
+    await field("Tool").fill("ecoh");
+    await field("Price").fill("0.5");
+    await button("Set the price").click();
+    await shown("so its price counts nothing");
     await inspect();
+    await button("Remove").click();
+    await shown("is removed");
   });
 
   await step("one tool is limited and another needs approval, without typing a policy", async () => {
     await link("New policy").click();
     await field("Name").fill("careful");
+    await choose("echo", "Deny");
+    await written(/echo:\s+deny_if/);
     await choose("echo", "Limit");
     await page.getByRole("group", { name: "echo", exact: true }).getByLabel("Window").selectOption("day");
     await field("Most calls of echo").fill("2");
@@ -163,9 +171,16 @@ async function fromAnEmptyGateway() {
     assert.equal(await page.evaluate(() => document.activeElement.name), "search");
     await field("Show").selectOption("denied");
     await page.waitForURL(/activity\?show=denied$/);
+    const time = await page.locator("summary time").first().textContent();
+    await page.getByText("More filters").click();
+    await field("Until").fill(time);
+    await shown("Nothing matches");
+    await field("Until").fill("");
+    await field("Since").fill(time);
+    await page.waitForURL(/denied&since=[^&]+$/);
     await page.locator("summary", { hasText: "denied" }).click();
     await inspect();
-    await page.locator("details[open]").getByRole("link", { name: /careful/ }).click();
+    await page.locator(".trail details[open]").getByRole("link", { name: /careful/ }).click();
     await field("Most calls of echo").waitFor();
   });
 
