@@ -142,6 +142,8 @@ pub(super) async fn apply(
                     .iter()
                     .map(|warning| format!("warning: {warning}")),
             );
+            let is_changed = |id: &str| changes.iter().any(|(_, change)| change.name == id);
+            remarks.extend(super::exceptions::warnings(state, &view, is_changed).await);
         }
     }
     for server in deleted_servers {

@@ -79,6 +79,8 @@ pub(super) async fn put(
                 .iter()
                 .map(|warning| format!("warning: {warning}")),
         );
+        let doubts = super::exceptions::warnings(state, &view, |id| id == name);
+        written.remarks.extend(doubts.await);
     }
     if revokes {
         return Ok(confirm(state, name, written).await);

@@ -28,6 +28,7 @@ mod directory;
 mod earlier;
 pub mod ended;
 mod error;
+mod exceptions;
 mod figures;
 pub(crate) mod file_ends;
 mod fleet;

@@ -45,7 +45,11 @@ pub fn open(settings: &Settings, metrics: &Metrics) -> anyhow::Result<Handle> {
         synced: Arc::new(move |took| ledger.synced(took)),
         ..handle::Settings::single_node(configured.data_dir.clone(), Arc::new(clock::now))
     });
-    opened.context("the cluster's node cannot be opened")
+    let handle = opened.context("the cluster's node cannot be opened")?;
+    if let Some(warning) = configured.ignored_name(handle.name()) {
+        tracing::warn!("{warning}");
+    }
+    Ok(handle)
 }
 
 /// Reads a join secret. No error repeats it.

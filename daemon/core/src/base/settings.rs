@@ -198,6 +198,8 @@ pub struct ClusterSettings {
     /// Identity, keys and Raft log; absolute.
     pub data_dir: PathBuf,
     pub name: String,
+    /// Whether `name` was written, and is not merely the machine's.
+    pub is_named: bool,
     /// Where other nodes connect; `None`: nobody can.
     pub listen: Option<SocketAddr>,
     /// `host:port` by which they reach it; set where `listen` is (and its port known).
@@ -230,6 +232,16 @@ impl ClusterSettings {
     /// Whether this is a single gateway, which neither joins other nodes nor can be joined.
     pub fn is_alone(&self) -> bool {
         self.listen.is_none() && self.join.is_none()
+    }
+
+    /// A warning if the data directory has another name than the configuration asks for.
+    pub fn ignored_name(&self, stored: &str) -> Option<String> {
+        (self.is_named && self.name != stored).then(|| {
+            format!(
+                "`cluster.name` is `{}`, but this node stays `{stored}`, because a node keeps the name with which it first started. Write `name: {stored}`, or remove the key",
+                self.name
+            )
+        })
     }
 }
 

@@ -51,6 +51,9 @@ pub(super) fn init(cluster: &ClusterSettings) -> anyhow::Result<()> {
     }
     let identity = setup::init(&cluster.data_dir, &cluster.name, address, clock::now())?;
     println!("{}", described(&identity));
+    if let Some(warning) = cluster.ignored_name(&identity.name) {
+        eprintln!("warning: {warning}");
+    }
     eprintln!(
         "# Start it with `tollgate serve`, then make a token for each further node with `tollgate cluster token`.\n\
          # Keep a copy of {} in a safe place: without it nobody can join.",

@@ -72,6 +72,7 @@ impl Resolver<'_> {
                 }
                 None => machine_name(),
             },
+            is_named: raw.name.is_some(),
             advertise,
             admit: self.admit(raw, listen.is_some()),
             remove_clients_after: self.duration(

@@ -380,6 +380,7 @@ fn a_grant_that_escapes_a_budget_or_is_hidden_says_so_when_it_is_stored() {
         company.says("grant add --id ahead --who sub=ben --server s=open --rank 1"),
         &["outside the budget of `design`", "`extends`"],
     );
+    assert!(company.may_echo("ana", &["design"], "s"));
     let first = company.says(&format!("{LAUNCH} --server t=open"));
     assert!(
         !first.contains("note") && !first.contains("warning"),
@@ -403,6 +404,31 @@ fn creating_a_grant_warns_of_a_name_and_of_an_address_as_a_subject() {
     assert!(company.may_echo("ben@example.com", &["design"], "s"));
     let said = add("sub=ben@example.com");
     assert!(!said.contains("address"), "{said}");
+}
+
+#[test]
+fn an_exception_that_cannot_give_what_it_seems_to_is_stored_with_a_warning() {
+    let company = Company::start(&json!([team()]));
+    company.says(RESTRICTION);
+    company.says("grant add --id sales --who groups=sales --server s=open");
+    let people: [(_, &[_]); 3] = [
+        ("ana", &["design"]),
+        ("ben", &["sales"]),
+        ("cy", &["design", "contractors"]),
+    ];
+    for (name, groups) in people {
+        company.may_echo(name, groups, "s");
+    }
+    let terms = "--extends design --expires 1d --server t=open";
+    let add = |name: &str| company.says(&format!("grant add --who sub={name} {terms}"));
+    let said = add("ana");
+    assert!(!said.contains("warning"), "{said}");
+    assert_has(add("ben"), &["ben does not have the grant `design`"]);
+    assert_has(add("cy"), &["the restriction `contractors` still limits"]);
+    assert_has(
+        add("anna"),
+        &["may have no effect: nobody with the subject"],
+    );
 }
 
 #[test]
