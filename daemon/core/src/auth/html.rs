@@ -34,6 +34,14 @@ pub(super) fn notice(title: &str, text: &str) -> String {
     page(title, &html! { p { (text) } })
 }
 
+/// A page with one paragraph, and a link with which its reader goes on.
+pub(super) fn notice_with_link(title: &str, text: &str, label: &str, url: &str) -> String {
+    page(
+        title,
+        &html! { p { (text) } p { a.button href=(url) { (label) } } },
+    )
+}
+
 pub(super) fn connected(server: &str, warning: Option<&str>) -> String {
     let text = "You can close this page and go back to your agent.";
     page(

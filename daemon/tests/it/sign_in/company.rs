@@ -83,6 +83,30 @@ fn the_page_for_people_lists_each_of_forty_grants_and_what_to_do_comes_first() {
 }
 
 #[test]
+fn the_page_for_people_shows_every_stop_signs_out_and_offers_a_retry() {
+    let company = Company::default();
+    let gate = setups::sign_in::start(&company.config());
+    let mut browser = Browser::at(gate.address);
+    let id_token = company.is_at_provider(&person("ana", &["staff"]));
+    assert_has(
+        company.open_connect(&mut browser, &id_token).text(),
+        &["Ready"],
+    );
+    for what in [&["grant", "staff"][..], &["person", "ana"], &["all"]] {
+        done(&gate, &[&["stop"], what, &["--reason", "Drill"]].concat());
+        let page = browser.get("/connect").text();
+        assert!(page.contains("Stopped by an operator") && !page.contains("Ready"));
+        done(&gate, &[&["resume"], what].concat());
+    }
+
+    let left = browser.send("POST /connect", &[], "leave=true");
+    assert_has(left.text(), &["You are signed out", "Sign in again"]);
+    assert_eq!(browser.get("/connect").status, 303);
+    let failed = browser.get("/oauth/sign-in?code=old&state=old");
+    assert_has(failed.text(), &["Not signed in", r#"/connect">Try again"#]);
+}
+
+#[test]
 fn a_sign_in_ends_with_its_longest_life_although_the_provider_goes_on() {
     let _simulation = Simulation::beside_processes();
     let mut company = Company::default();

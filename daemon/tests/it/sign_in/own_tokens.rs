@@ -418,10 +418,10 @@ fn a_stranger_is_told_why_and_stores_nothing_and_a_person_stores_twenty_sign_ins
     assert_eq!(stranger.status, 403);
     assert_has(
         stranger.text(),
-        &["no grant of this gateway is for mallory", "groups"],
+        &["mallory", "has no access to any server", "groups"],
     );
     eventually("the operator is told", || {
-        office.gate.log().contains("is for mallory")
+        office.gate.log().contains("has no access to any server")
     });
     assert_eq!(office.stored_sign_ins(), 0);
 

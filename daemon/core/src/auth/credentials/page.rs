@@ -89,8 +89,14 @@ pub(in crate::auth) async fn serve_after(
         (&Method::POST, _, Some(server)) => pages.submit(server).await,
         _ => return None,
     };
-    let reply =
-        served.unwrap_or_else(|(status, why)| page(status, html::notice("Not connected", &why)));
+    let reply = served.unwrap_or_else(|(status, why)| {
+        let overview = format!("{}{PORTAL}", visit.base);
+        let notice = match view.auth.for_browsers() {
+            Some(_) => html::notice_with_link("Not connected", &why, "Try again", &overview),
+            None => html::notice("Not connected", &why),
+        };
+        page(status, notice)
+    });
     Some((reply, pages.change.take()))
 }
 

@@ -140,6 +140,16 @@ impl Visitors<'_> {
         all.into_iter()
     }
 
+    /// The values of `Set-Cookie` that end all visits of this browser.
+    pub fn removals(self) -> Vec<String> {
+        let names = self
+            .all()
+            .map(|visitor| format!("{COOKIE}{}", visitor.server));
+        names
+            .map(|name| self.visit.set_cookie(&name, "", 0))
+            .collect()
+    }
+
     /// Gives the visitor ten minutes from now.
     pub fn cookie(self, visitor: &mut Visitor) -> Result<String, Problem> {
         visitor.until_ms = clock::now().unix_ms + LINK_LIFE.as_millis() as u64;

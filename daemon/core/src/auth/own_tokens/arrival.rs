@@ -218,7 +218,7 @@ impl Endpoint<'_> {
         let hint =
             absent.map(|claim| format!(" The sign-in has brought no claim {}.", quoted(claim)));
         Err(format!(
-            "no grant of this gateway is for {who}. Ask its operator for access.{}",
+            "{who} has no access to any server of this gateway. Ask its operator for access.{}",
             hint.unwrap_or_default()
         ))
     }

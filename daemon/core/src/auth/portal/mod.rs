@@ -102,7 +102,13 @@ impl<'a> Portal<'a> {
     fn failure(self, error: &SignInError) -> Reply {
         self.own_tokens
             .log("a sign-in has failed", &error.to_string());
-        html::failure(error.status(), &error.to_string())
+        self.with_retry(error.status(), "Not signed in", &error.to_string())
+    }
+
+    /// A page that says what has failed, and leads back to the overview.
+    fn with_retry(self, status: StatusCode, title: &str, why: &str) -> Reply {
+        let page = html::notice_with_link(title, why, "Try again", &self.url(PORTAL));
+        html::reply(status, page)
     }
 
     async fn show(self) -> Reply {
@@ -112,10 +118,7 @@ impl<'a> Portal<'a> {
                     let page = self.overview(&visitor, identity.as_ref(), self.way_back(&visitor));
                     html::reply(StatusCode::OK, page.await)
                 }
-                Err(why) => html::reply(
-                    StatusCode::SERVICE_UNAVAILABLE,
-                    html::notice("Your tools", &why),
-                ),
+                Err(why) => self.with_retry(StatusCode::SERVICE_UNAVAILABLE, "Your tools", &why),
             };
         }
         let back = self.url(SIGN_IN);
@@ -223,6 +226,9 @@ impl<'a> Portal<'a> {
             .visitors()
             .current()
             .filter(|_| self.visit.is_same_origin());
+        if form.get("leave").is_some() && self.visit.is_same_origin() {
+            return (self.leave(), None);
+        }
         if form.get("sign_out").is_some() {
             let csrf = form.get("csrf").unwrap_or_default();
             return self
@@ -240,23 +246,24 @@ impl<'a> Portal<'a> {
         (reply, None)
     }
 
+    /// Ends the visit in this browser, and nothing else.
+    fn leave(self) -> Reply {
+        let text = "Your applications keep their access. On a shared computer, also sign out of your company's account.";
+        let title = "You are signed out of this page";
+        let page = html::notice_with_link(title, text, "Sign in again", &self.url(PORTAL));
+        let mut reply = html::reply(StatusCode::OK, page);
+        for cookie in self.visitors().removals() {
+            reply.headers.append_named("set-cookie", &cookie);
+        }
+        reply
+    }
+
     async fn sign_out(self, visitor: Option<Visitor>) -> (Reply, Option<ConnectionChange>) {
-        let failed = |status, why: &str| {
-            (
-                html::reply(status, html::notice("Not signed out", why)),
-                None,
-            )
-        };
         let Some(visitor) = visitor else {
             let text =
                 "This page has been used, or is over ten minutes old. To sign out, open it again.";
-            return (
-                html::reply(
-                    StatusCode::FORBIDDEN,
-                    html::notice("Nothing was changed", text),
-                ),
-                None,
-            );
+            let reply = self.with_retry(StatusCode::FORBIDDEN, "Nothing was changed", text);
+            return (reply, None);
         };
         // Anybody may have an account at a public provider, and must not fill the control plane.
         let ended = async {
@@ -268,10 +275,9 @@ impl<'a> Portal<'a> {
             Ok::<_, String>(())
         };
         if let Err(why) = ended.await {
-            return failed(
-                StatusCode::SERVICE_UNAVAILABLE,
-                &format!("Try again in a minute: {why}"),
-            );
+            let why = format!("Try again in a minute: {why}");
+            let reply = self.with_retry(StatusCode::SERVICE_UNAVAILABLE, "Not signed out", &why);
+            return (reply, None);
         }
         let text = "Each of your applications must sign in again before it can call a tool. Your accounts stay connected.";
         let change =

@@ -154,7 +154,7 @@ impl<'a> Portal<'a> {
                     (allowance.title)
                     span.note {
                         @if allowance.is_shared { "Shared with others. " }
-                        @if limit.is_rolling() { "Over any " (window.name()) } @else { "Starts over on " (end.get(..10).unwrap_or_default()) }
+                        @if limit.is_rolling() { "Counted over a rolling " (window.name()) } @else { "Renewed on " (end.get(..10).unwrap_or_default()) }
                     }
                 }
                 @match left {
@@ -175,11 +175,14 @@ impl<'a> Portal<'a> {
         let tools = match identity.filter(|identity| !self.servers(identity).is_empty()) {
             Some(identity) => self.tools(identity, way_back.as_deref()).await,
             None => {
-                html! { p { "No grant of this gateway gives you a server. Ask its operator for access." } }
+                html! { p { "You have no access to any server yet. Ask the gateway's operator for it." } }
             }
         };
         let content = html! {
-            p.note { "You are signed in as " (visitor.shown) "." }
+            form.visitor method="post" action=(self.url(PORTAL)) {
+                p.note { "You are signed in as " (visitor.shown) "." }
+                button.quiet name="leave" value="true" { "Sign out" }
+            }
             (tools)
             @if identity.is_some() && way_back.is_none() {
                 h2 { "Lost a device?" }
@@ -228,7 +231,7 @@ impl<'a> Portal<'a> {
             @if !self.view.restrictions_of(identity, None).is_empty() {
                 p.note { "Further rules restrict what you may do at some of these servers." }
             }
-            @if !allowances.is_empty() { h2 { "What is left" } ul { @for row in allowances { (row) } } }
+            @if !allowances.is_empty() { h2 { "What is left of your limits" } ul { @for row in allowances { (row) } } }
         }
     }
 
@@ -247,7 +250,7 @@ impl<'a> Portal<'a> {
                     None => { span { (name) } span.note { (state("Ready")) } }
                     Some(Some(true)) => { span { (name) span.note { (state("Connected")) } } a href=(url) aria-label={ "Change or disconnect " (name) } { "Change" } }
                     Some(Some(false)) => { span { (name) span.note { "Needs your account" } } a.button href=(url) aria-label={ "Connect " (name) } { "Connect" } }
-                    Some(None) => { span { (name) span.note { "Its state is not known now" } } a href=(url) { "Open" } }
+                    Some(None) => { span { (name) span.note { "Your account cannot be checked now" } } a href=(url) { "Open" } }
                 }
             }
         }
