@@ -26,6 +26,7 @@ use crate::command::Role;
 use people::AdminRole;
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use std::collections::BTreeMap;
 
 /// A request of the admin API. Its type says how and where it is sent, and what the reply is.
 pub trait AdminCall: Serialize + DeserializeOwned {
@@ -476,6 +477,9 @@ pub struct Grant {
     pub label: Option<String>,
     /// The beginning of each of its tokens' hashes: enough to tell two apart.
     pub tokens: Vec<String>,
+    /// Those of `tokens` that a rotation has replaced, each with its end, RFC 3339.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub former_tokens: BTreeMap<String, String>,
     /// The people whom it is for in place of tokens, such as `groups=support`.
     #[serde(default)]
     pub who: Option<String>,

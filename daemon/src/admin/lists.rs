@@ -10,7 +10,7 @@ use crate::{
 use http::StatusCode;
 use proto::{
     admin::control::{
-        self as api, Resource, Resources, SearchPage, Shown, kind_command, kind_word,
+        self as api, GrantSummary, Resource, Resources, SearchPage, Shown, kind_command, kind_word,
     },
     control::{self, Control, Kind},
     doc::suggest,
@@ -106,10 +106,9 @@ impl Listing {
             let why = row.stored.and_then(|_| unresolved.get(row.name));
             let (state, summary) = match &row.active {
                 Some(Active::Server(server)) => ("active", show::summary(server, caller)),
-                Some(Active::Grant(grant)) => (
-                    show::state(grant, self.at_ms),
-                    self.joined(&bindings(grant)),
-                ),
+                Some(Active::Grant(grant)) => {
+                    (show::state(grant, self.at_ms), self.joined(&summary(grant)))
+                }
                 Some(Active::Access(text)) => ("active", (*text).to_owned()),
                 Some(Active::Policy(on)) if !on.is_empty() => {
                     ("active", format!("on {}", self.joined(on)))
@@ -129,6 +128,13 @@ impl Listing {
                 label: (row.label().map(str::to_owned)).or_else(|| row.label_of_inactive()),
                 expires: row.grant().and_then(|grant| grant.expires_ms).map(rfc3339),
                 why: why.map_or_else(Vec::new, |why| why.to_vec()),
+                grant: row.grant().map(|grant| GrantSummary {
+                    who: grant.who.as_ref().map(ToString::to_string),
+                    restricts: grant.terms.restricts,
+                    extends: grant.extends().map(ToString::to_string),
+                    budget: grant.terms.budget.map(|terms| terms.to_string()),
+                    servers: self.joined(&bindings(grant)),
+                }),
             }
         };
         rows.iter().map(resource).collect()
@@ -328,6 +334,11 @@ fn bindings(grant: &Grant) -> Vec<String> {
     let missing = missing.map(|server| format!("{server}: (not active)"));
     let mut all: Vec<_> = bound.chain(missing).collect();
     all.sort();
+    all
+}
+
+fn summary(grant: &Grant) -> Vec<String> {
+    let mut all = bindings(grant);
     match &grant.who {
         Some(who) if grant.terms.restricts => all.insert(0, format!("restricts {who}")),
         who => all.extend(who.as_ref().map(|who| format!("for {who}"))),

@@ -52,6 +52,9 @@ pub(super) async fn status(state: &AdminState, stops: Vec<admin::stop::Stop>) ->
         }),
     );
     warnings.extend(super::imported::lost_grants(state));
+    if let Some(files) = state.reload_state.files() {
+        warnings.extend(files.settings.cluster.ignored_name(state.cluster.name()));
+    }
     if let Some(view) = &view {
         warnings.extend(super::restrictions::warnings(state, view, None).await);
     }
@@ -228,6 +231,10 @@ fn some_grants(view: &View, id: Option<&str>, unix_ms: u64) -> Vec<admin::Grant>
         servers.sort_by(|a, b| a.server.cmp(&b.server));
         let mut tokens: Vec<String> = hashes.iter().map(|hash| short(hash)).collect();
         tokens.sort();
+        let former_tokens = hashes.iter().filter_map(|hash| {
+            let entry = view.grants.get(*hash).filter(|entry| entry.former)?;
+            Some((short(hash), rfc3339(entry.expires_ms?)))
+        });
         let inherited = grant.servers.keys().filter(|name| grant.inherits(name));
         let mut inherited: Vec<_> = inherited.map(ToString::to_string).collect();
         inherited.sort();
@@ -241,6 +248,7 @@ fn some_grants(view: &View, id: Option<&str>, unix_ms: u64) -> Vec<admin::Grant>
             origin: grant.origin.as_str().to_owned(),
             label: grant.label.as_ref().map(ToString::to_string),
             tokens,
+            former_tokens: former_tokens.collect(),
             who: grant.who.as_ref().map(ToString::to_string),
             restricts: grant.terms.restricts,
             extends: grant.extends().map(ToString::to_string),

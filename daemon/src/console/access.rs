@@ -75,7 +75,7 @@ async fn show(visit: Visit) -> Reply {
     let query = [("server", &*choice.server), ("tool", &*choice.tool)];
     let export = visit.url_with("access.csv", &query);
     Ok(Page::new(Section::Access, "Access", body)
-        .about(html! { "Who can call a tool, and why. People are judged by their last known claims." })
+        .about(html! { "Who can call a tool, and why. A person's groups are those from their last sign-in or call." })
         .actions(html! { @if list.is_some() { a.button href=(export) download { (Icon::Download) "Export all as CSV" } } })
         .into())
 }
@@ -90,7 +90,7 @@ fn rows(visit: &Visit, listing: &Listing, list: &AccessList) -> Markup {
         ("Caller", ""),
         ("Can call", ""),
         ("Grant", "wide"),
-        ("Claims of", "num wide"),
+        ("Known as of", "num wide"),
     ];
     html! {
         @if list.rows.is_empty() && !list.is_partial { (ui::nothing("Nobody can call this.")) }
@@ -129,7 +129,7 @@ fn row(visit: &Visit, row: &AccessRow) -> Markup {
             td {
                 (ui::state(tone, row.access.as_str()))
                 @for detail in &row.details { div.muted.small { (ui::text(detail)) } }
-                div.narrow-only.small { "through " (grant) @if let Some(time) = &claims_time { div.muted { "claims of " (time) } } }
+                div.narrow-only.small { "through " (grant) @if let Some(time) = &claims_time { div.muted { "known as of " (time) } } }
             }
             td.wide { (grant) }
             td.num.wide.muted { @if let Some(time) = &claims_time { (time) } }

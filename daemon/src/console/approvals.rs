@@ -101,7 +101,7 @@ async fn open(visit: Visit) -> Reply {
         limit: Some(OPEN_ROWS as u32),
     };
     let found = visit.call(request).await?;
-    let advice = "A call waits here when its policy or a posture asks for a person. It appears without a reload.";
+    let advice = "A call waits here when a rule requires that a person approves it. This page updates by itself.";
     let list = html! {
         @for approval in &found.approvals { (card(&visit, approval, "", &Problems::default())) }
         @if found.total == 0 {
@@ -141,7 +141,7 @@ async fn closed(visit: Visit) -> Reply {
     let list = html! {
         div.card {
             @if found.total == 0 {
-                (ui::empty(Icon::History, "No answers here yet", "Approvals that were answered or have expired stay here for a while. An answer in a client's own question is under Activity.", html! {}))
+                (ui::empty(Icon::History, "No answers here yet", "Approvals that were answered or closed stay here for a day. Confirmations that users gave in their own clients are under Activity.", html! {}))
             } @else { (table(&columns, rows)) }
             (listing.pager(&visit, found.total as usize))
         }
@@ -180,6 +180,8 @@ fn state(approval: &Approval) -> Markup {
         "approved" => ui::badge(Tone::Good, "approved"),
         "used" => ui::badge(Tone::Good, "approved and used"),
         "refused" => ui::badge(Tone::Bad, "refused"),
+        // The ledger does not record whether its time ran out, or the gateway has withdrawn it.
+        "expired" => ui::badge(Tone::Plain, "closed"),
         other => ui::badge(Tone::Plain, other),
     }
 }
@@ -220,6 +222,9 @@ fn card(visit: &Visit, approval: &Approval, note: &str, problems: &Problems) -> 
             @if let Some(warning) = approval.repeat_warning().filter(|_| is_open) {
                 div.pad { (ui::notice(Tone::Warn, html! { (warning) })) }
             }
+            @if approval.state == "expired" {
+                div.pad { (ui::notice(Tone::Plain, html! { "The call has not run. Either the time for it ran out, or its grant was revoked or its rules changed meanwhile." })) }
+            }
             @if approval.is_excerpt && approval.arguments.is_some() && is_open && !is_listed {
                 div.pad { (ui::notice(Tone::Warn, html! { "The arguments cannot be read whole at the moment, so this cannot be approved. They come back when the agent repeats its call." })) }
             }
@@ -239,7 +244,7 @@ fn card(visit: &Visit, approval: &Approval, note: &str, problems: &Problems) -> 
                     // Enter in the note presses a form's first button, and must not answer.
                     button disabled hidden {}
                     footer {
-                        (Field::new("note", "Note", note).id(id).hide_label().placeholder("Note (the agent reads it after a no)").problems(problems))
+                        (Field::new("note", "Note", note).id(id).hide_label().placeholder("Note (the agent reads it if you refuse)").problems(problems))
                         button.button.danger name="yes" value="false" { (Icon::Close) "Refuse" }
                         @if may_approve && can_be_excepted(visit, approval) {
                             button.button name="yes" value="always" title="Approves this call, and stops asking about this tool of this server" { "Always allow this tool" }

@@ -9,13 +9,14 @@ use maud::{Markup, html};
 use proto::admin::{
     figures::{CallerCalls, GetFigures},
     people::GetPerson,
-    stop::StopScope,
+    stop::{GetStops, StopScope},
 };
 
 const ROWS: usize = 5;
 
 /// A card with the callers whose calls keep failing, if there are any.
 pub(super) async fn failing(visit: &Visit, all: &[CallerCalls]) -> Markup {
+    let stops = visit.call(GetStops {}).await.unwrap_or_default().stops;
     card(visit, "Calls that keep failing", all, |own| {
         let (scope, target) = own
             .person
@@ -25,7 +26,7 @@ pub(super) async fn failing(visit: &Visit, all: &[CallerCalls]) -> Markup {
             });
         html! {
             (ui::badge(Tone::Warn, &format!("{} in a row", words::count(own.calls))))
-            (stops::button(visit, scope, target, "Stop"))
+            @if stops::covers(&stops, scope, target) { (ui::state(Tone::Bad, "stopped")) } @else { (stops::button(visit, scope, target, "Stop")) }
         }
     })
     .await

@@ -97,7 +97,7 @@ pub(super) async fn sign_in(
 ) -> Result<Response, Failure> {
     if listener.browser().is_none() {
         return Err(Failure::missing(
-            "Here only a link of `tollgate dashboard` signs in.",
+            "To sign in here, run `tollgate dashboard` and open the link that it prints.",
         ));
     }
     let form = guard::read(body, guard::SIGN_IN_BYTES).await?;
@@ -112,7 +112,7 @@ pub(super) async fn sign_in(
     let mut problems = Problems::default();
     problems.add(
         "token",
-        "This token is not known. It must be one of `admin.people`, or the admin token.",
+        "This token is not known. Use your personal token for the dashboard or the admin token, and not an agent's token.",
     );
     Ok(page(
         StatusCode::FORBIDDEN,
@@ -335,7 +335,7 @@ pub(super) fn welcome(api: &Api, listener: &Listener, head: &Parts, next: &str) 
 fn token_form(api: &Api, listener: &Listener, next: &str, problems: &Problems) -> Markup {
     let hint = match listener.browser().is_some_and(Browser::has_certificate) {
         true => "Leave it empty to sign in with your certificate.",
-        false => "Your own token of `admin.people`, or the admin token.",
+        false => "Your personal token from an administrator of the gateway, or the admin token.",
     };
     html! {
         @if api.offers_accounts() {
@@ -355,7 +355,7 @@ pub(super) fn refusal(failure: &Failure) -> Response {
     page(
         failure.status,
         failure.title(),
-        html! { p.muted { (ui::message(&failure.message)) } },
+        html! { p.muted #refusal { (ui::message(&failure.message)) } a.button href="/" { "Go to the first page" } },
     )
 }
 

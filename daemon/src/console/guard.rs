@@ -157,8 +157,8 @@ async fn route(
             None if head.method == Method::POST && here != "sign-out" => {
                 return Err(Failure::new(
                     StatusCode::SERVICE_UNAVAILABLE,
-                    "Nothing was done, because the cluster does not confirm that you are still \
-                     signed in. Try again, or use the command line.",
+                    "Nothing was done, because this node cannot reach a majority of its cluster \
+                     to confirm that you are still signed in. Try again, or use the command line.",
                 ));
             }
             // Operators need the pages most when the cluster has no leader.

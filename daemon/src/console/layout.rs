@@ -325,9 +325,13 @@ fn toasts(visit: &Visit, notice: Option<(Tone, String)>) -> Markup {
                 (Icon::Alert)
                 p { b { "This page is no longer updated. " } "Your sign-in has ended or needs its hourly check. " a href=(visit.url("")) target="_blank" { "Open the dashboard in a new tab" } " to keep what you have typed here." }
             }
+            div.toast.bad #refused hidden {
+                (Icon::Alert)
+                p {}
+            }
             div.toast.bad #signed-out hidden {
                 (Icon::Alert)
-                p { b { "This was not sent. " } "Your sign-in has ended or needs its hourly check, or the form is too large. "
+                p { b { "This was not sent. " } "Your sign-in has ended or needs its hourly check. "
                     a href=(visit.url("")) target="_blank" { "Open the dashboard in a new tab" } ", and send the form again. If that fails, copy what you typed." }
             }
         }

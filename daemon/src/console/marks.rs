@@ -84,7 +84,7 @@ fn row(visit: &Visit, mark: &MarkOfCaller) -> Markup {
             td { b { (ui::text(&mark.title())) } }
             td { (ui::badge(Tone::Warn, &mark.mark)) }
             @if mark.mark == proto::marks::PRESUMED {
-                td { "A restore. This stands for every mark, since the backup lacks the later ones." }
+                td { "A backup was restored. Marks that were set after it are lost, so this caller counts as having every mark." }
             } @else {
                 td { a href=(activity::url(visit, "request", &mark.request)) { (ui::text(&mark.target)) } span.muted.wide { " on " (ui::text(&mark.server)) } }
             }

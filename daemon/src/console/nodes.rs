@@ -313,10 +313,18 @@ async fn reload(visit: Visit) -> Reply {
 }
 
 async fn backup(visit: Visit) -> Reply {
-    let done = visit.call(Snapshot::default()).await;
-    visit.go_back(
-        done.map(|done| format!("The backup is `{}` on the gateway's machine.", done.path)),
-    )
+    let path = match visit.call(Snapshot::default()).await {
+        Ok(done) => done.path,
+        Err(failure) => return visit.go_back(Err(failure)),
+    };
+    let body = html! {
+        div.stack.narrow.wider-form {
+            (ui::code("path", "Its file on the gateway's machine", &path))
+            p.muted { "Copy the file to another machine, so that it outlasts this one." }
+            div { (ui::primary_link(&visit.url("cluster"), Icon::Check, "Done")) }
+        }
+    };
+    Ok(Page::new(Section::Cluster, "The backup is made", body).into())
 }
 
 async fn accept_clock(visit: Visit) -> Reply {

@@ -18,7 +18,7 @@ use axum::{
 use http::StatusCode;
 use maud::{Markup, html};
 use proto::admin::{
-    people::GetPerson,
+    people::{GetPerson, Person},
     stop::{Confirmed, GetStops, PutStop, Resume, Stop, StopScope},
 };
 use serde::Deserialize;
@@ -56,6 +56,15 @@ pub(super) fn covers(stops: &[Stop], scope: StopScope, name: &str) -> bool {
     stops
         .iter()
         .any(|stop| stop.scope == scope && stop.target == name)
+}
+
+/// Whether this person is stopped, and not only somebody with their subject at another issuer.
+pub(super) fn covers_person(stops: &[Stop], person: &Person) -> bool {
+    stops.iter().any(|stop| {
+        stop.scope == StopScope::Person
+            && stop.target == person.subject
+            && stop.issuer.iter().all(|issuer| *issuer == person.issuer)
+    })
 }
 
 /// A link to the form, for whoever may stop.
@@ -97,7 +106,7 @@ pub(super) fn banners(visit: &Visit, stops: &[Stop]) -> Markup {
                 (Icon::Stop)
                 p {
                     b { (subject(stop)) " is stopped: " } (ui::text(&stop.reason))
-                    span.wide { " · " (visit.name_of(&stop.by)) ", " (words::relative_text(&stop.since)) }
+                    span.wide { " · " (ui::author(&stop.by)) ", " (words::relative_text(&stop.since)) }
                     @if let Some(until) = &stop.until { " · ends " (words::relative_text(until)) }
                 }
                 (resume_button(visit, stop))
@@ -118,7 +127,7 @@ async fn list(visit: Visit) -> Reply {
             tr {
                 td { (subject(stop)) }
                 td { (ui::text(&stop.reason)) }
-                td.wide.muted { (visit.name_of(&stop.by)) ", " (words::relative_text(&stop.since)) }
+                td.wide.muted { (ui::author(&stop.by)) ", " (words::relative_text(&stop.since)) }
                 td.num { (resume_button(&visit, stop)) }
             }
         }
@@ -163,13 +172,13 @@ fn page(visit: &Visit, form: &Form, problems: &Problems) -> Page {
                         .hint("A grant's id, a person, a server's name, or tools as `SERVER/PATTERN`, such as `crm/delete_*`."))
                 }
                 (Field::new("reason", "Reason", &form.reason).hint("Agents are told this.").problems(problems))
-                (Field::new("time", "For how long", &form.time).optional().placeholder("1h").hint("Without a time it lasts until somebody resumes.").problems(problems))
+                (Field::new("time", "For how long", &form.time).optional().placeholder("1h").hint("If you leave this empty, the stop lasts until somebody presses Resume.").problems(problems))
                 (checkbox("cut", "Also end the calls that are running", form.cut))
             }
             footer { a.button.push href=(back) { "Cancel" } button.button.danger.primary { (Icon::Stop) "Stop" } }
         }
     };
-    let about = html! { "Takes effect on every node within a second, for grants from files too." };
+    let about = html! { "A stop denies calls until it is resumed. It takes effect on every node within a second." };
     Page::new(Section::None, "Stop calls", body)
         .about(about)
         .refused_if(!problems.is_empty())
@@ -283,7 +292,10 @@ fn report(visit: &Visit, back: &str, done: &str, confirmed: &Confirmed) -> Reply
     );
     let mut sentences = vec![format!("{done} on {nodes}.")];
     if !confirmed.unheard.is_empty() {
-        sentences.push(format!("Not heard: {}.", ui::names(&confirmed.unheard)));
+        sentences.push(format!(
+            "These nodes have not answered: {}.",
+            ui::names(&confirmed.unheard)
+        ));
     }
     sentences.extend(
         confirmed

@@ -347,6 +347,26 @@ async function fromAnEmptyGateway() {
     assert.equal(await page.getByText("is stopped").count(), 0);
   });
 
+  await step("a refused form says why, and a page that is not updated is not called live", async () => {
+    await screen("Status");
+    await heading("Status");
+    await page.locator(".live").waitFor();
+    await page.getByRole("heading", { level: 1 }).selectText();
+    await page.locator(".live").waitFor({ state: "hidden" });
+    await page.evaluate(() => getSelection().empty());
+    await page.locator(".live").waitFor();
+
+    await page.route("**/cluster/backup", (route) => route.continue({ postData: "form_token=old" }), { times: 1 });
+    await button("Back up").click();
+    await shown("This form is not from your present session");
+    assert.ok(await page.locator("#signed-out").isHidden());
+    assert.ok(complaints.splice(0).every((complaint) => complaint.includes("status of 403")));
+    await button("Back up").click();
+    await heading("The backup is made");
+    assert.ok(await page.locator("#refused").isHidden());
+    await inspect();
+  });
+
   await step("a hidden tab asks for nothing, and a page says when the gateway is gone", async () => {
     await screen("Approvals");
     await heading("Approvals");
@@ -365,6 +385,7 @@ async function fromAnEmptyGateway() {
     await client.close();
     await gateway.stop();
     await shown("The gateway does not answer");
+    await page.locator(".live").waitFor({ state: "hidden" });
     await page.goto("about:blank");
     assert.ok(complaints.splice(0).every((complaint) => complaint.includes("net::ERR_")));
   });

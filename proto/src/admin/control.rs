@@ -175,6 +175,24 @@ pub struct Resource {
     pub expires: Option<String>,
     /// Why it is not active on this node.
     pub why: Vec<String>,
+    /// The terms of a grant that this node has activated.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub grant: Option<GrantSummary>,
+}
+
+/// What a list says about a grant, in parts.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct GrantSummary {
+    /// The people whom it matches, such as `groups=support`; none: it has a token.
+    pub who: Option<String>,
+    /// Whether it is a restriction.
+    pub restricts: bool,
+    /// The grant to which it is an exception.
+    pub extends: Option<String>,
+    /// Its budget in words, such as `500 per month, and 50 for each person`.
+    pub budget: Option<String>,
+    /// Its servers, each with its policy, such as `crm: read-only, mail: ask`.
+    pub servers: String,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

@@ -18,6 +18,8 @@ document.cookie = `tollgate-zone=${Intl.DateTimeFormat().resolvedOptions().timeZ
 const TYPING_PAUSE_MS = 250;
 const STEADY_MS = 500;
 const ANSWER_WAIT_MS = 60_000;
+/** A page whose refresh takes longer than this is not called live. */
+const LIVE_WAIT_MS = 5_000;
 
 /** Counts what the person has asked for: the answer to an older request is dropped. */
 let turn = 0;
@@ -104,9 +106,13 @@ function localise(page) {
   }
 }
 
+/** @param {boolean} live Whether the page is being kept up to date. */
+function showLive(live) {
+  root.classList.toggle("not-live", !live);
+}
+
 /** @param {boolean} gone */
 function showGone(gone) {
-  root.classList.toggle("gone", gone);
   document.getElementById("gone")?.toggleAttribute("hidden", !gone);
 }
 
@@ -146,8 +152,11 @@ function swap(page, keeps) {
 async function refresh() {
   const began = turn;
   if (document.hidden || pending || !document.querySelector("main[data-live]")) return;
+  const late = setTimeout(() => showLive(false), LIVE_WAIT_MS);
   const answer = await load(location.href, { headers: { "Tollgate-Live": "1" } });
+  clearTimeout(late);
   const isSelecting = getSelection()?.type === "Range" && !document.activeElement?.matches("input, textarea");
+  showLive(Boolean(answer?.page.getElementById("frame")) && !isSelecting);
   if (!answer || began !== turn || isSelecting) return;
   if (answer.page.getElementById("frame")) swap(answer.page, () => true);
   else if (!hasTypedText()) location.reload();
@@ -191,12 +200,13 @@ async function submit(form, button, quiet) {
   form.removeAttribute("aria-busy");
   if (!answer || (quiet && mine !== turn)) return;
   const { response, page } = answer;
-  if (!page.getElementById("frame")) {
-    // The session has ended. The form stays as it is, for a second try after signing in from another tab.
-    document.getElementById("signed-out")?.removeAttribute("hidden");
-    return;
-  }
-  document.getElementById("signed-out")?.setAttribute("hidden", "");
+  const refusal = page.getElementById("refusal");
+  const isFramed = page.getElementById("frame") !== null;
+  document.getElementById("refused")?.toggleAttribute("hidden", !refusal);
+  document.querySelector("#refused p")?.replaceChildren(...(refusal?.childNodes ?? []));
+  document.getElementById("signed-out")?.toggleAttribute("hidden", isFramed || refusal !== null);
+  // The form stays as it is for a second try, perhaps after signing in from another tab.
+  if (!isFramed) return;
   const leaves = response.redirected && new URL(response.url).pathname !== location.pathname;
   if (leaves) history.pushState(null, "", response.url);
   else if (response.redirected || !writes) history.replaceState(null, "", response.url);

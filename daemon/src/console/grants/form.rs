@@ -249,28 +249,28 @@ async fn page(visit: &Visit, form: &Form, problems: &Problems, result: Markup) -
                 (problems.general())
                 @if is_file { (resources::file_notice(Kind::Grant)) }
                 @if is_new {
-                    (field("name", "Id", &form.name).placeholder("support-agent").hint("Its name in limits and in the audit trail."))
+                    (field("name", "Id", &form.name).placeholder("support-agent").hint("The grant's name in limits and in the audit trail."))
                 } @else { (hidden("name", &form.name)) }
                 div.columns {
-                    (field("label", "Label", &form.label).optional().hint("A name for people."))
+                    (field("label", "Label", &form.label).optional().hint("A description to show in lists."))
                     @if !opened.restricts { (field("expires", "Expires", &form.expires).optional().placeholder("never").hint("`90d`, or a date.")) }
                 }
                 @if has_issuer {
                     (field("who", "People", &form.who).optional().placeholder("groups=support")
-                        .hint("For people who sign in at the identity provider. Without this the grant gets a token."))
-                    (checkbox("restricts", "It restricts these people, and gives them nothing. The server * stands for all.", form.restricts))
+                        .hint("A claim that people get from your identity provider, or `everyone`. Leave it empty to get a token for an agent."))
+                    (checkbox("restricts", "Make this a restriction. It gives no access, and these people's calls must also pass the policies below. Choose the server * to cover every server.", form.restricts))
                 } @else if opened.restricts { (hidden("restricts", "true")) }
                 @if has_rank {
                     (field("rank", "Rank", &form.rank).optional().placeholder("none")
-                        .hint("Of the grants that match a person at a server, the one with the lowest rank serves them."))
+                        .hint("If several grants give a person the same server, the one with the lowest rank applies."))
                 }
                 @if !opened.restricts {
                     div.columns {
-                        (field("budget", "Budget", &form.budget).optional().placeholder("none").hint("What it may spend on tools with prices."))
+                        (field("budget", "Budget", &form.budget).optional().placeholder("none").hint("The total that its callers may spend on tools with prices."))
                         @if has_issuer || opened.is_for_people {
                             (field("budget_per_person", "Budget for each person", &form.budget_per_person).optional().placeholder("none"))
                         }
-                        (field("budget_window", "Budget's window", &form.budget_window).optional().placeholder("month").hint("`day`, `week` or `month`. Changing it starts the count at zero."))
+                        (field("budget_window", "Budget is renewed each", &form.budget_window).optional().placeholder("month").hint("`day`, `week` or `month`. Changing it starts the count at zero."))
                     }
                 }
                 fieldset.field {
@@ -282,7 +282,7 @@ async fn page(visit: &Visit, form: &Form, problems: &Problems, result: Markup) -
                 }
                 @if !sets.is_empty() || form.access.is_some() {
                     (field("access", "Access sets", form.access.as_deref().unwrap_or_default()).optional().suggest("sets")
-                        .hint("It gets their servers too. Put commas between several."))
+                        .hint("The grant also gets the servers of these sets. Separate several sets with commas."))
                     datalist #sets { @for name in &sets { option value=(name) {} } }
                 }
                 (result)

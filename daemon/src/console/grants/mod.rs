@@ -39,7 +39,7 @@ use proto::{
     control::Kind,
 };
 
-/// Characters of a grant's servers in the list.
+/// Characters of a grant's servers, or of its claims, in the list.
 const SUMMARY_CHARS: usize = 120;
 /// Counters and people on a grant's page.
 const ITEMS_MAX: usize = 20;
@@ -95,34 +95,75 @@ fn end(grant: &Resource) -> Markup {
         .map_or_else(|| html! { "never" }, words::relative_text)
 }
 
+fn shortened(text: &str) -> String {
+    match text.char_indices().nth(SUMMARY_CHARS) {
+        Some((end, _)) => format!("{}…", ui::text(&text[..end])),
+        None => ui::text(text).into_owned(),
+    }
+}
+
+/// Whom a grant is for, and what it does to them if it gives them no access.
+fn audience(grant: &Resource) -> Markup {
+    let Some(terms) = &grant.grant else {
+        return html! {};
+    };
+    html! {
+        @if let Some(who) = &terms.who {
+            code { (shortened(who)) }
+            div.muted.small {
+                @if grant.state == "revoked" { "are locked out" }
+                @else if terms.restricts { "are restricted" }
+                @else if let Some(extended) = &terms.extends { "has an exception to " (ui::text(extended)) }
+            }
+        } @else { span.muted { "whoever has its token" } }
+    }
+}
+
+/// Why no call passes with a grant in this state, and what to do. `None`: the grant is active.
+fn why_unusable(state: &str) -> Option<&'static str> {
+    match state {
+        "active" => None,
+        "revoked" => Some("This grant has been revoked, and that is final."),
+        "expired" => Some("This grant has expired. To use it again, change when it expires."),
+        _ => Some("This grant is not active on this node. Its page says why."),
+    }
+}
+
 async fn list(visit: Visit) -> Reply {
     let listing: Listing = visit.query()?;
     let found = resources::search(&visit, Kind::Grant, &listing).await?;
     let stops = visit.call(GetStops {}).await.unwrap_or_default().stops;
     let rows = html! {
         @for grant in &found.resources {
+            @let terms = grant.grant.as_ref();
+            @let budget = terms.and_then(|terms| terms.budget.as_ref());
             tr {
                 td {
                     a.name href=(url(&visit, &grant.name)) { (ui::text(&grant.name)) } " " (ui::origin(&grant.origin))
                     @if let Some(label) = &grant.label { div.muted.small { (ui::text(label)) } }
+                    div.narrow-only.small { (audience(grant)) @if let Some(budget) = budget { div.muted { "Budget: " (budget) } } }
                 }
+                td.wide.audience { (audience(grant)) }
                 td { (state(grant, stops::covers(&stops, StopScope::Grant, &grant.name))) }
-                td.wide.fill.most { span.clip.muted { (ui::text(&grant.summary.chars().take(SUMMARY_CHARS).collect::<String>())) } }
+                td.wider.fill.less { span.clip.muted { @if let Some(terms) = terms { (shortened(&terms.servers)) } } }
+                td.wide { @if let Some(budget) = budget { (budget) } @else { span.muted { "none" } } }
                 td.num.muted { (end(grant)) }
             }
         }
     };
     let columns = [
         ("Grant", ""),
+        ("For", "wide"),
         ("State", ""),
-        ("Servers and policies", "wide"),
+        ("Servers and policies", "wider"),
+        ("Budget", "wide"),
         ("Expires", "num"),
     ];
     let add = html! { @if visit.may::<Put>() { (ui::primary_link(&visit.url("grants/new"), Icon::Plus, "Create grant")) } };
     let is_empty = found.total == 0 && listing.q.is_empty();
     let body = html! {
         @if is_empty {
-            div.card { (ui::empty(Icon::Key, "No grants yet", "Give each agent or person a grant of its own: limits and the audit trail count by it.", add.clone())) }
+            div.card { (ui::empty(Icon::Key, "No grants yet", "A grant gives an agent or a team access to servers. Create one for each, so that each has its own limits and records.", add.clone())) }
         } @else {
             (listing.search("Search ids and labels", html! {}))
             div.card #list {
@@ -132,7 +173,7 @@ async fn list(visit: Visit) -> Reply {
         }
     };
     let page = Page::new(Section::Grants, "Grants", body).about(
-        html! { "A grant is a token, with the servers that it may use and the policy on each." },
+        html! { "A grant gives access to servers, each under a policy. It is for an agent with a token, or for people who sign in." },
     );
     Ok(if is_empty {
         page
@@ -161,7 +202,7 @@ async fn show(visit: Visit) -> Reply {
         .as_ref()
         .ok()
         .and_then(|active| active.budget.clone());
-    let active = active.map(|active| (active.tokens, active.servers, active.who));
+    let active = active.map(|active| (token::facts(&active), active.servers, active.who));
     let (tokens, bindings, who) = active.unwrap_or_default();
     let (counters, shared, stops, people, recent) = tokio::join!(
         limits::own_by(&visit, &name, who.is_some()),
@@ -204,13 +245,13 @@ async fn show(visit: Visit) -> Reply {
                     dt { "State" } dd { (state(&grant, is_stopped)) }
                     dt { "Expires" } dd { (end(&grant)) }
                     @if let Some(who) = &who { dt { "People" } dd { code { (ui::text(who)) } } }
-                    @if restricts { dt { "Kind" } dd { "A restriction: it gives nothing, and applies beside its people's grants." } }
+                    @if restricts { dt { "Kind" } dd { "A restriction. It gives no access, and these people's calls must pass its policies too." } }
                     @else if who.is_some() && grant.origin != "file" {
-                        dt { "Rank" } dd { @if document["rank"].is_null() { span.muted { "none: after those that have one" } } @else { (document["rank"].to_string()) } }
+                        dt { "Rank" } dd { @if document["rank"].is_null() { span.muted { "none, so ranked grants come first" } } @else { (document["rank"].to_string()) } }
                     }
                     @if let Some(budget) = &budget { dt { "Budget" } dd { (budget) } }
                     @if !restricts { dt { "Usage" } dd { a href=(visit.url_with("usage", &[("grant", &name), ("by", if who.is_some() { "person" } else { "server,tool" })])) { "Calls and cost this month" } } }
-                    @for token in &tokens { dt { "Token" } dd { code { (token) } } }
+                    (tokens)
                     @if !restricts { dt { "Endpoint" } dd { code { (clients::endpoint(&visit, &names).0) } } }
                     dt { "Origin" } dd { (resources::provenance(&grant)) }
                 }
@@ -250,7 +291,7 @@ fn binding_card(visit: &Visit, listing: &Listing, bindings: &[Binding], restrict
     };
     ui::card(
         if restricts {
-            "Policies that apply too"
+            "Policies that calls must also pass"
         } else {
             "Access"
         },
@@ -308,15 +349,15 @@ fn actions(
         (marks::link(visit, if is_for_people { "" } else { name }))
         @if visit.may::<Put>() && !is_revoked {
             (ui::link_button(&visit.url_with("grants/change", &[("name", name)]), Icon::Edit, "Change"))
-            @if !is_for_people { (ui::link_button(&visit.url_with("grants/rotate", &[("name", name)]), Icon::Refresh, "Rotate")) }
+            @if !is_for_people && grant.state != "expired" { (ui::link_button(&visit.url_with("grants/rotate", &[("name", name)]), Icon::Refresh, "Rotate")) }
         }
         @if !is_stopped && !is_revoked && !restricts { (stops::button(visit, StopScope::Grant, name, "Stop")) }
         @if visit.may::<Revoke>() && !is_file {
             @if is_revoked && is_for_people { (confirm("Lift", "This revocation is deleted, and the people whom it matches can call again.", "grants/delete")) }
-            @else if is_revoked { (confirm("Delete", "Its id is free again afterwards. The audit trail keeps its lines.", "grants/delete")) }
-            @else if restricts { (confirm("Delete", "This allows more: its people get all that their grants give.", "grants/delete")) }
+            @else if is_revoked { (confirm("Delete", "Its id can then be used for a new grant. Its records stay in the audit trail.", "grants/delete")) }
+            @else if restricts { (confirm("Delete", "The restriction ends, and these people can again do everything that their grants allow.", "grants/delete")) }
             @else if is_for_people { (confirm("Delete", "Its people lose this grant, and keep their others.", "grants/delete")) }
-            @else { (confirm("Revoke", "Its token is refused on every node, for good. To pause it, stop it instead.", "grants/revoke")) }
+            @else { (confirm("Revoke", "Its token stops working on every node, and this cannot be undone. To pause the grant, use Stop instead.", "grants/revoke")) }
         }
     }
 }

@@ -3,7 +3,7 @@
 use super::url;
 use crate::{
     console::{
-        Failure, Page, Reply, Section, Visit, resources,
+        Failure, Page, Reply, Section, Visit, resources, stops,
         ui::{
             self, Confirm, Icon, Tone,
             field::{Field, hidden},
@@ -20,6 +20,7 @@ use proto::{
         access::GetGrantPeople,
         control::Put,
         people::{GetPeople, Person},
+        stop::{GetStops, Stop},
     },
     control::Kind,
     identity::Who,
@@ -35,18 +36,20 @@ pub(super) fn link(visit: &Visit, grant: &str) -> Markup {
     html! { @if visit.may::<GetGrantPeople>() { (ui::link_button(&url, Icon::Person, "People")) } }
 }
 
-fn row(visit: &Visit, person: &Person) -> Markup {
+fn row(visit: &Visit, person: &Person, stops: &[Stop]) -> Markup {
     let name = person.name.as_deref().unwrap_or(&person.subject);
     html! {
         tr id={ "person-" (person.key) } {
-            td.fill {
+            td.caller {
                 a.name href=(visit.url_with("grants/person", &[("name", &person.key)])) { (ui::text(name)) }
+                @if stops::covers_person(stops, person) { " " (ui::badge(Tone::Bad, "stopped")) }
                 @if name != person.subject {
-                    span.clip.muted.small { @if let Some(address) = person.email.as_ref().filter(|own| *own != name) { (ui::text(address)) " · " } (ui::text(&person.subject)) }
+                    div.muted.small { @if let Some(address) = person.email.as_ref().filter(|own| *own != name) { (ui::text(address)) " · " } (ui::text(&person.subject)) }
                 }
+                div.narrow-only.muted.small { "last seen " (words::relative_text(&person.last_seen)) }
             }
             td.wide { @if let Some(grant) = &person.grant { a href=(url(visit, grant)) { (ui::text(grant)) } } }
-            td.num.muted { (words::relative_text(&person.last_seen)) }
+            td.num.wide.muted { (words::relative_text(&person.last_seen)) }
             td.num {
                 @if let Some(revocation) = &person.revoked_by {
                     a href=(url(visit, revocation)) { (ui::badge(Tone::Bad, "revoked")) }
@@ -88,29 +91,30 @@ pub(super) async fn list(visit: Visit) -> Reply {
                 .await?
         }
     };
+    let stops = visit.call(GetStops {}).await.unwrap_or_default().stops;
     let columns = [
         ("Person", ""),
         ("Grant", "wide"),
-        ("Last seen", "num"),
+        ("Last seen", "num wide"),
         ("", ""),
     ];
     let body = html! {
-        (listing.search("Search names, addresses and subjects", html! { @if let Some(grant) = &grant { (hidden("grant", grant)) } }))
+        (listing.search("Search people", html! { @if let Some(grant) = &grant { (hidden("grant", grant)) } }))
         (ui::gaps(&found.unheard, &[]))
         div.card #list {
             @if found.people.is_empty() && grant.is_some() {
                 (ui::nothing("Nobody who has signed in matches."))
             } @else if found.people.is_empty() {
-                (ui::nothing("Nobody is known here. People appear when they call with a token of `auth.issuer`."))
+                (ui::nothing("Nobody was found. People appear here once they have signed in with your identity provider."))
             } @else {
-                (table(&columns, html! { @for person in &found.people { (row(&visit, person)) } }))
+                (table(&columns, html! { @for person in &found.people { (row(&visit, person, &stops)) } }))
             }
-            @if found.total > found.people.len() { footer.pager { "These have called last. Search for others." } }
+            @if found.total > found.people.len() { footer.pager { "Only the most recent callers are listed. Search to find others." } }
         }
     };
     if let Some(grant) = &grant {
         let page = Page::new(Section::People, &format!("People of {grant}"), body);
-        let about = html! { "Those whose last known claims match it, the latest first." };
+        let about = html! { "The people who had this grant when they last signed in or called, the most recent first." };
         return Ok(page.about(about).back(url(&visit, grant), grant).into());
     }
     let by_claim = Confirm {
@@ -121,7 +125,7 @@ pub(super) async fn list(visit: Visit) -> Reply {
         action: &visit.url(PATH),
         fields: html! { (visit.token()) (visit.return_here()) (Field::new("who", "Claim", "").placeholder("email=name@example.com")) },
     };
-    let about = html! { "Those who have called in the last 400 days, the latest first." };
+    let about = html! { "Everybody who has called in the last 400 days, the most recent first." };
     Ok(Page::new(Section::People, "People", body)
         .about(about)
         .actions(html! { @if visit.may::<Put>() { (by_claim) } })

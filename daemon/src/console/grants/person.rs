@@ -32,7 +32,7 @@ pub(super) async fn show(visit: Visit) -> Reply {
         activity::recent(&visit, "person", &person.subject),
     );
     let stops = stops.unwrap_or_default().stops;
-    let is_stopped = stops::covers(&stops, StopScope::Person, &person.subject);
+    let is_stopped = stops::covers_person(&stops, person);
     let delayed = crate::console::callers::delayed(&visit, |own| {
         own.person.as_ref() == Some(&person.subject)
     })

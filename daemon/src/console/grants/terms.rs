@@ -6,6 +6,7 @@ use crate::{
     console::{Failure, Visit, resources},
     control::edit::set_budget,
 };
+use http::StatusCode;
 use proto::{
     admin::{
         GetGrant,
@@ -40,9 +41,13 @@ pub(super) struct Terms {
 }
 
 impl Terms {
-    /// Where a grant is changed, and its terms.
+    /// Where a grant is changed, and its terms. A revoked grant has none that could be changed.
     pub async fn present(visit: &Visit, name: &str) -> Result<(String, Self), Failure> {
         let (grant, document) = resources::one(visit, Kind::Grant, name).await?;
+        if grant.state == "revoked" {
+            let why = format!("The grant `{name}` has been revoked, so it cannot be changed.");
+            return Err(Failure::new(StatusCode::CONFLICT, why));
+        }
         let document = document.filter(|_| grant.origin != "file");
         let document: Value =
             serde_json::from_str(&document.unwrap_or_default()).unwrap_or_default();

@@ -1,6 +1,6 @@
 //! New tokens. One is shown in the answer to the form that made it, and only its hash is kept.
 
-use super::{clients, url};
+use super::{clients, url, why_unusable};
 use crate::{
     clock,
     config::units::HumanDuration,
@@ -9,6 +9,7 @@ use crate::{
         ui::{
             self, Icon, Tone,
             field::{Field, Problems, hidden},
+            words,
         },
     },
     hash::hash_token,
@@ -17,12 +18,12 @@ use http::StatusCode;
 use maud::{Markup, html};
 use proto::{
     admin::{
-        GetGrant,
+        GetGrant, Grant,
         control::{Rotate, Written},
     },
     control::Kind,
     grant::encode_token,
-    time::rfc3339,
+    time::{parse_rfc3339, rfc3339},
 };
 use serde::Deserialize;
 
@@ -31,6 +32,21 @@ pub(super) fn mint() -> (String, String) {
     let token = encode_token(&clock::random());
     let hash = hash_token(token.as_bytes()).to_string();
     (token, hash)
+}
+
+/// The rows of a grant's details that name its tokens, with the end of each that was replaced.
+pub(super) fn facts(grant: &Grant) -> Markup {
+    let former = &grant.former_tokens;
+    let has_ended = |end: &str| parse_rfc3339(end).is_ok_and(|ms| ms <= clock::now().unix_ms);
+    html! {
+        @for hash in grant.tokens.iter().filter(|hash| !former.contains_key(*hash)) {
+            dt { "Token" } dd { code { (hash) } }
+        }
+        @for (hash, end) in former {
+            dt { "Old token" }
+            dd { code { (hash) } div.muted.small { (if has_ended(end) { "stopped working " } else { "stops working " }) (words::relative_text(end)) } }
+        }
+    }
 }
 
 /// What to say beside the token. An error: the gateway has certainly not taken it.
@@ -82,7 +98,7 @@ fn page(visit: &Visit, form: &Form, is_file: bool, problems: &Problems) -> Page 
                 (visit.token()) (hidden("name", &form.name)) (problems.general())
                 @if is_file { (resources::file_notice(Kind::Grant)) }
                 (Field::new("overlap", "The old token stays valid for", &form.overlap).optional().placeholder("24h")
-                    .hint("Without a time it is refused at once. Sessions and counters stay.").problems(problems))
+                    .hint("If you leave this empty, the old token stops working at once. Open sessions and the counts of limits are kept.").problems(problems))
             }
             footer.reversed { button.button.primary { "Make a new token" } a.button href=(back) { "Cancel" } }
         }
@@ -110,6 +126,12 @@ pub(super) async fn rotate(visit: Visit) -> Reply {
         .await?;
     let is_file = super::is_fixed(&grant.origin, grant.label.as_deref());
     let mut problems = Problems::default();
+    // A grant that is not active on this node may be so on others.
+    let has_ended = matches!(&*grant.state, "expired" | "revoked");
+    if let Some(why) = why_unusable(&grant.state).filter(|_| has_ended) {
+        problems.add("", format!("No new token was made. {why}"));
+        return Ok(page(&visit, &form, is_file, &problems).into());
+    }
     let overlap = if form.overlap.trim().is_empty() {
         "0s"
     } else {

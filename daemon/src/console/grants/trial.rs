@@ -2,7 +2,7 @@
 
 use super::{
     trial_fields::{self, Typed},
-    url,
+    url, why_unusable,
 };
 use crate::{
     catalog::ToolResult,
@@ -32,6 +32,8 @@ const RESULT_CHARS: usize = 100_000;
 struct TrialCall<'a> {
     grant: &'a str,
     is_for_people: bool,
+    /// Why the grant lets no call pass, whatever its policy says.
+    why_unusable: Option<&'static str>,
     binding: &'a Binding,
     tool: &'a str,
     /// The name that agents call it by.
@@ -81,6 +83,7 @@ async fn page(visit: &Visit, typed: &Typed) -> Reply {
     let call = TrialCall {
         grant: &grant.id,
         is_for_people: grant.who.is_some(),
+        why_unusable: why_unusable(&grant.state),
         binding,
         tool,
         public_name: overridden.map_or(tool, String::as_str),
@@ -151,6 +154,9 @@ impl TrialCall<'_> {
     }
 
     async fn decide(&self, visit: &Visit) -> Result<Markup, Failure> {
+        if let Some(why) = self.why_unusable {
+            return Ok(ui::notice(Tone::Bad, html! { b { "Denied. " } (why) }));
+        }
         let Some(policy) = &self.binding.policy else {
             return Ok(ui::notice(
                 Tone::Bad,
@@ -180,7 +186,7 @@ impl TrialCall<'_> {
                 Tone::Warn,
                 "The policy is in shadow mode, so this call runs. It would stop the call otherwise.",
             ),
-            "approval" => (Tone::Warn, "The policy holds this call."),
+            "approval" => (Tone::Warn, "The policy makes this call wait."),
             UNDETERMINED => (
                 Tone::Plain,
                 "The decision depends on the tool's definition.",
@@ -199,12 +205,12 @@ impl TrialCall<'_> {
                 }
                 @for detail in &tried.details { p { (ui::text(&ui::words::capital(detail))) } }
             }))
-            p.muted { "A decision sends nothing. It leaves out counters, marks, stops, pins, decision servers and a person's claims." }
+            p.muted { "Nothing was sent to the server. A real call can still be denied by a used-up limit, a mark, a stop, a changed tool definition, a decision server or a rule about the person." }
             @if self.is_for_people {
-                p.muted { "Only its people can make a real call with this grant." }
+                p.muted { "This grant is for people who sign in, so only they can make a real call with it." }
             } @else if visit.may::<CallAsGrant>() {
                 div { button.button.danger name="send" value=(self.fingerprint()) { "Make the real call" } }
-                p.muted { "It is decided, counted and recorded as this grant's, and can mark it. If it passes, the tool really runs." }
+                p.muted { "The real call counts against this grant's limits, appears in its activity, and can set marks on it. If it passes, the tool really runs." }
                 @if tried.code == "approval" {
                     p { "This page then waits for an answer under " a href=(visit.url("approvals")) target="_blank" { "Approvals, in another tab" } "." }
                 }

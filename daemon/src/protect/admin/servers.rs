@@ -179,6 +179,7 @@ impl Entry {
             label: None,
             expires: None,
             why,
+            grant: None,
         }
     }
 

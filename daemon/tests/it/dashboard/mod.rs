@@ -11,6 +11,7 @@ mod pasting;
 mod readers;
 mod rules;
 mod server_changes;
+mod states;
 mod strangers;
 mod trying;
 
