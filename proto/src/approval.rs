@@ -207,11 +207,11 @@ pub struct Approval {
 pub enum Refusal {
     #[error("there is no such approval")]
     Unknown,
-    #[error("it is {}", .0.as_str())]
+    #[error("it no longer waits for an answer, because it is {}", .0.as_str())]
     Is(State),
     #[error("the rule names other people")]
     NotNamed,
-    #[error("this person has answered already: it needs the yes of another")]
+    #[error("this person has answered already, and another person must approve the call too")]
     Answered,
     #[error("too many calls wait for approval")]
     Full,

@@ -165,8 +165,8 @@ impl Api {
             .find(|(person, _)| matches(person));
         let (person, mut entry) = found.ok_or_else(|| {
             SignInError::Refused(format!(
-                "no `who` of `admin.people` matches the account `{}`",
-                proto::printable::line(subject)
+                "your account, {}, has no access to this dashboard. Ask an administrator of the gateway to add it to `admin.people` in the configuration",
+                proto::printable::line(&identity.names.long(subject))
             ))
         })?;
         let is_undecided = |who: &Who| who.undecided_by(&claims, false).is_some();

@@ -150,7 +150,7 @@ pub(super) async fn answer(
                 && whole_arguments(state, caller, &asked).await.is_none()
             {
                 let why = format!(
-                    "{id}: its arguments cannot be read whole at the moment, so it cannot be approved. The node that was \
+                    "approval {id}: its arguments cannot be read whole at the moment, so it cannot be approved. The node that was \
          asked is away or has restarted: they come back when the agent repeats its call"
                 );
                 return Err(ChangeError::refused((StatusCode::CONFLICT, why)));
@@ -168,7 +168,7 @@ pub(super) async fn answer(
         };
         if !request.yes && approval.state == State::Used {
             let why = format!(
-                "{id}: it is used: the call is on its way or has run. If it cannot be sent, your refusal holds"
+                "approval {id}: it is used: the call is on its way or has run. If it cannot be sent, your refusal holds"
             );
             return Err(ChangeError::refused((StatusCode::CONFLICT, why)));
         }
@@ -245,7 +245,7 @@ async fn not_named(state: &AdminState, caller: &Caller, id: ApprovalId) -> Chang
     let named = state.approvals.get(id).await;
     let named = named.map_or("other people".into(), |known| known.question.by.join(", "));
     let why = format!(
-        "{id}: the rule names {named}, and you are {}: one of them answers, with their token of `admin.people`",
+        "approval {id}: the rule names {named}, and you are {}: one of them must sign in and answer",
         caller.name
     );
     ChangeError::refused((StatusCode::FORBIDDEN, why))
@@ -259,11 +259,5 @@ fn failed(id: &str, error: ApprovalError) -> ChangeError {
         ApprovalError::Refused(_) => StatusCode::CONFLICT,
         ApprovalError::Directory(_) => StatusCode::INTERNAL_SERVER_ERROR,
     };
-    let why = match error {
-        ApprovalError::Refused(Refusal::Is(_)) => {
-            format!("the approval {id} can no longer be answered, because {error} already")
-        }
-        _ => format!("approval {id}: {error}"),
-    };
-    ChangeError::refused((status, why))
+    ChangeError::refused((status, format!("approval {id}: {error}")))
 }

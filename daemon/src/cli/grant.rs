@@ -38,7 +38,7 @@ pub struct GrantArgs {
 
 #[derive(Debug, clap::Subcommand)]
 enum Command {
-    /// Make a grant: its token goes to standard output, once; the entry for the configuration to standard error
+    /// Make a grant for a configuration file. The token is printed once to standard output, and the file's entry to standard error
     New {
         #[command(flatten)]
         new: New,
@@ -54,13 +54,13 @@ enum Command {
 
 #[derive(Clone, Debug, Default, clap::Args)]
 struct BudgetArgs {
-    /// Most that the whole grant spends on priced tools in a window, such as 500, or `none`
+    /// The total that all callers of the grant may spend on tools with prices, each month or --budget-window: an amount such as 500, or `none`
     #[arg(long, value_name = "AMOUNT")]
     budget: Option<String>,
-    /// Most that each of its people spends in a window, or `none`
+    /// The amount that each person may spend in the same period, or `none`
     #[arg(long, value_name = "AMOUNT")]
     budget_per_person: Option<String>,
-    /// The budget's window: day, week, month, or a duration [default: month]
+    /// How often the budget is renewed: day, week, month, or a duration such as 12h [default: month]
     #[arg(long, value_name = "WINDOW")]
     budget_window: Option<String>,
 }
@@ -80,34 +80,34 @@ struct New {
     /// The grant's id, 1 to 64 of A-Z a-z 0-9 _ . - [default: from the label, or random]
     #[arg(long)]
     id: Option<String>,
-    /// A name for people, at most 128 bytes
+    /// A description to show in lists, at most 128 bytes
     #[arg(long)]
     label: Option<String>,
-    /// A server that it may use and the policy there; without `=POLICY` every call is denied. May be repeated
+    /// A server that the grant may use, and the policy for its calls there; without `=POLICY` every call is denied. May be repeated
     #[arg(long = "server", value_name = "SERVER[=POLICY]")]
     servers: Vec<String>,
-    /// An access set whose servers it may use. May be repeated
+    /// An access set, which is a named list of servers and policies, for the grant to use. May be repeated
     #[arg(long, value_name = "SET")]
     access: Vec<String>,
-    /// Makes it a grant without a token, for people who sign in at the issuer: `everyone`, or a claim that their tokens must
-    /// have, such as groups=support. May be repeated: all claims must hold, one value of each suffices
+    /// Give the grant to people who sign in, instead of making a token: `everyone`, or a claim from the identity
+    /// provider, such as groups=support. If repeated, a person needs one of the given values for each claim
     #[arg(long, value_name = "CLAIM=VALUE")]
     who: Vec<String>,
-    /// With --who: it gives nothing, and its policies apply beside those of the people's grants.
-    /// --server then takes patterns, such as '*=read-only'
+    /// With --who: make a restriction. It gives no access, and these people's calls must pass its policies
+    /// as well as those of their grants. --server then takes patterns, such as '*=read-only'
     #[arg(long, requires = "who", conflicts_with_all = ["expires", "hold_max", "csv"])]
     restricts: bool,
-    /// With --who sub=SUBJECT and --expires: an exception for that person, which adds to this grant
-    /// of theirs and stays within its budget
+    /// With --who sub=SUBJECT and --expires: make an exception, which gives one person of GRANT
+    /// more for a while. What they spend still counts against the total budget of GRANT
     #[arg(long, value_name = "GRANT", requires_all = ["who", "expires"], conflicts_with_all = ["restricts", "budget", "budget_window", "csv"])]
     extends: Option<String>,
-    /// With --extends: a restriction that does not apply under the exception. May be repeated
+    /// With --extends: a restriction from which the exception frees the person. May be repeated
     #[arg(long, value_name = "RESTRICTION", requires = "extends")]
     lifts: Vec<String>,
-    /// When it ends: a date and time (2027-01-31T00:00:00Z) or a time from now (90d)
+    /// When the grant expires: a date and time (2027-01-31T00:00:00Z) or a time from now (90d)
     #[arg(long, value_name = "WHEN")]
     expires: Option<String>,
-    /// How long a call waits for an approval before its agent gets a plain result, e.g. 45s
+    /// How long a call waits for an approval before the agent is told to call again later, e.g. 45s
     #[arg(long, value_name = "TIME", value_parser = crate::config::units::hold_max)]
     hold_max: Option<HumanDuration>,
     #[command(flatten)]

@@ -136,7 +136,7 @@ impl Budget {
             None => format!("at {end}"),
         };
         Some(format!(
-            "Too little is left of {} for this call. It starts over {end}.",
+            "Too little is left of {} for this call. The budget is renewed {end}.",
             name(limit)
         ))
     }

@@ -320,8 +320,7 @@ impl Denial<'_> {
             text = text::join(&text, &sentence);
         }
         if let Some(ms) = self.retry_after_ms {
-            let sentence = format!("Try again in {} s.", ms.div_ceil(1000).max(1));
-            text = text::join(&text, &sentence);
+            text = text::join(&text, &text::try_again(ms));
         }
         format!("[POLICY DENIED] {text}")
     }
@@ -427,6 +426,24 @@ mod tests {
             .map(String::as_str)
             .collect();
         assert_eq!(keys, ["code", "retryAfterMs", "requestId"]);
+    }
+
+    #[test]
+    fn a_long_wait_is_also_given_in_a_unit_that_people_read() {
+        for (ms, wait) in [
+            (0, "1 s"),
+            (119_000, "119 s"),
+            (119_001, "120 s (about 2 minutes)"),
+            (7_200_000, "7200 s (about 2 hours)"),
+            (77_309_000, "77309 s (about 21 hours)"),
+            (2_336_162_000, "2336162 s (about 27 days)"),
+        ] {
+            let denial = Denial {
+                retry_after_ms: Some(ms),
+                ..spent()
+            };
+            assert!(denial.text().ends_with(&format!(" Try again in {wait}.")));
+        }
     }
 
     #[test]

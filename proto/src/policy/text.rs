@@ -153,6 +153,19 @@ pub(super) fn limit_reached(limit: &Limit, terse: bool) -> Cow<'_, str> {
     }
 }
 
+/// When to call again. The seconds always come first, because programs read them there.
+pub(super) fn try_again(wait_ms: u64) -> String {
+    let seconds = wait_ms.div_ceil(1_000).max(1);
+    let (unit_s, unit) = match seconds {
+        0..120 => return format!("Try again in {seconds} s."),
+        120..7_200 => (60, "minutes"),
+        7_200..172_800 => (3_600, "hours"),
+        _ => (86_400, "days"),
+    };
+    let count = (seconds + unit_s / 2) / unit_s;
+    format!("Try again in {seconds} s (about {count} {unit}).")
+}
+
 /// The message for units that no call is known to have spent.
 pub(super) fn lost(limit: &Limit, lost: u64, terse: bool) -> String {
     let part = if terse {

@@ -147,7 +147,7 @@
     - 'create_charge {"currency":"gbp","amount":50001} -> rule@/tools/create_charge/deny_if/0: Over $500'
     - 'create_charge {"currency":"usd","amount":"50001"} -> rule@/tools/create_charge/deny_if/0: Over $500. args.amount is a string; the policy needs a number here'
     - 'x20 create_charge {"currency":"usd","amount":50000} -> admit 50000'
-    - 'create_charge {"currency":"usd","amount":0.01} -> limit@/tools/create_charge/limits/daily_spend: Daily budget spent. Try again in 80000 s.'
+    - 'create_charge {"currency":"usd","amount":0.01} -> limit@/tools/create_charge/limits/daily_spend: Daily budget spent. Try again in 80000 s (about 22 hours).'
     - 'create_charge {"currency":"usd","amount":0} -> admit 0'
     - 'create_charge {"currency":"usd"} -> rule@/tools/create_charge/deny_if/0: Over $500. The call leaves out args.amount, so this rule applies: give that argument'
     - 'g=g2 create_charge {"currency":"usd","amount":0.000001} -> admit 0.000001'
@@ -180,7 +180,7 @@
     - 'create_charge {"amount":50001} -> rule@/tools/create_charge/rules/0: Single charge cannot exceed $500.00'
     - 'create_charge {} -> rule@/tools/create_charge/rules/0…'
     - 'x5 create_charge {"amount":50000} -> admit 50000'
-    - 'g=other create_charge {"amount":1} -> limit@/tools/create_charge/rules/2: Rate limit of 5 per hour reached. Try again in 800 s.'
+    - 'g=other create_charge {"amount":1} -> limit@/tools/create_charge/rules/2: Rate limit of 5 per hour reached. Try again in 800 s (about 13 minutes).'
     - 'create_charge {"amount":-1} -> rule@/tools/create_charge/rules/1/state/increment_from: The policy''s rule "daily cap" refuses this call. args.amount cannot be counted: the amount is negative'
     - drop -> rule
     - 'x55 anything -> admit'
@@ -247,7 +247,7 @@
     - t=1000 b -> admit
     - 't=2000 b -> limit@/tools/b/rules/0: Limit of 3 per minute reached (session). Try again in 18 s.'
     - x2 c -> admit
-    - 'c -> limit@/tools/*/rules/0: enough. Try again in 800 s.'
+    - 'c -> limit@/tools/*/rules/0: enough. Try again in 800 s (about 13 minutes).'
 
 - case: a star's rules never rescue a tool that the default denies
   intercept: '{version: "1", default: deny, tools: {a: {rules: []}, "*": {rules: [{name: g, rate_limit: 2/minute}]}}}'
@@ -267,7 +267,7 @@
       - action: deny
   calls:
     - s=1 x30 petri_extend -> admit
-    - 's=1 petri_extend -> limit@/petri_extend/rules/0: Limit of 30 per hour reached (session). Try again in 800 s.'
+    - 's=1 petri_extend -> limit@/petri_extend/rules/0: Limit of 30 per hour reached (session). Try again in 800 s (about 13 minutes).'
     - 'drop -> rule@/drop/rules/0: The policy denies this tool'
     - other -> admit
 
@@ -283,15 +283,15 @@
       a.b: {rules: [{name: n, conditions: [{path: 'state["a.b"].c', op: lte, value: 1}], state: {counter: c, window: hour}}]}
   calls:
     - x3 a -> admit
-    - 'a -> limit@/tools/a/rules/0: Limit of 3 per hour reached (server). Try again in 800 s.'
+    - 'a -> limit@/tools/a/rules/0: Limit of 3 per hour reached (server). Try again in 800 s (about 13 minutes).'
     - x2 b -> admit
-    - 'b -> limit@/tools/b/rules/0: Limit of 2 per hour reached (server). Try again in 800 s.'
+    - 'b -> limit@/tools/b/rules/0: Limit of 2 per hour reached (server). Try again in 800 s (about 13 minutes).'
     - 'c {"n":2.999999} -> admit 2.999999'
     - 'c {"n":0.000001} -> limit'
     - x2 d -> admit 3
     - d -> limit
     - e -> admit
-    - 'e -> limit@/tools/e/rules/0: Limit of 1.499999 per hour reached (server). Try again in 800 s.'
+    - 'e -> limit@/tools/e/rules/0: Limit of 1.499999 per hour reached (server). Try again in 800 s (about 13 minutes).'
     - a.b -> admit
     - a.b -> limit
 
@@ -413,7 +413,7 @@
     - g=c server -> limit
     - g=a all -> admit
     - g=b all -> admit
-    - 'g=c all -> limit@/tools/all/limits/c: Limit of 2 per hour reached (gateway). Try again in 800 s.'
+    - 'g=c all -> limit@/tools/all/limits/c: Limit of 2 per hour reached (gateway). Try again in 800 s (about 13 minutes).'
 
 - case: windows
   native: |
@@ -430,7 +430,7 @@
     - 't=79999 n -> limit@/tools/n/limits/c: Limit of 1 in 90s reached (grant). Try again in 1 s.'
     - t=80000 n -> admit
     - w -> admit
-    - 'w -> limit@/tools/w/limits/c: Limit of 1 per week reached (grant). Try again in 80000 s.'
+    - 'w -> limit@/tools/w/limits/c: Limit of 1 per week reached (grant). Try again in 80000 s (about 22 hours).'
     - t=80000000 w -> admit
     - m -> admit
     - 't=1808000000 m -> limit'

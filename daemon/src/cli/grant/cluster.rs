@@ -23,20 +23,20 @@ use std::process::ExitCode;
 
 #[derive(Debug, clap::Subcommand)]
 pub(super) enum ClusterGrantCommand {
-    /// Create a grant in the running gateway; its token goes to standard output, once
+    /// Create a grant in the running gateway. Its token is printed once, to standard output
     #[command(visible_alias = "add")]
     Create(Create),
-    /// Change a stored grant: its servers, label and end; its token stays
+    /// Change a stored grant's servers, budget, label or expiry. Its token stays the same
     Set(Set),
-    /// Give a stored grant another token, which goes to standard output, once
+    /// Replace a stored grant's token. The new token is printed once, to standard output
     Rotate(Renew),
-    /// Refuse a stored grant from now on, on every node; its name stays for the audit trail
+    /// End a stored grant's access for good, on every node. The grant stays in the list as revoked
     Revoke(End),
-    /// Delete a stored grant, its name with it
+    /// Delete a stored grant, so that its id can be used again
     Delete(Delete),
-    /// List grants, those of the files and the stored ones
+    /// List all grants, both those in configuration files and those stored in the gateway
     List(ListGrants),
-    /// Show a grant; with its document if it is stored, hashes of tokens shortened
+    /// Show a grant, and its document if it is stored. The hashes of its tokens are shortened
     Show(Show),
 }
 
@@ -44,7 +44,7 @@ pub(super) enum ClusterGrantCommand {
 pub(super) struct Create {
     #[command(flatten)]
     new: New,
-    /// With --who: of the stored grants that match a person, the lowest rank wins [default: after all that have one, by id]
+    /// With --who: if several stored grants match a person, the one with the lowest rank applies [default: after all ranked grants, in the order of ids]
     #[arg(long, value_name = "N", requires = "who", conflicts_with_all = ["restricts", "extends"])]
     rank: Option<u32>,
     #[command(flatten)]
@@ -62,19 +62,19 @@ pub(super) struct Set {
     /// A server that it may no longer use. May be repeated
     #[arg(long, value_name = "SERVER")]
     without: Vec<String>,
-    /// Its access sets from now on, with commas between them; without a value, none
+    /// Replace the grant's access sets with these, separated by commas. Without a value, remove them all
     #[arg(long, value_name = "SET", num_args = 0..=1, value_delimiter = ',')]
     access: Option<Vec<String>>,
-    /// A name for people, at most 128 bytes
+    /// A description to show in lists, at most 128 bytes
     #[arg(long)]
     label: Option<String>,
-    /// When it ends: a date and time (2027-01-31T00:00:00Z), a time from now (90d), or `never`
+    /// When the grant expires: a date and time (2027-01-31T00:00:00Z), a time from now (90d), or `never`
     #[arg(long, value_name = "WHEN")]
     expires: Option<String>,
-    /// For a grant with `who`: of those that match a person, the lowest rank wins; 0 takes its rank away
+    /// For a grant with `who`: if several grants match a person, the one with the lowest rank applies. 0 removes the rank
     #[arg(long, value_name = "N")]
     rank: Option<u32>,
-    /// How long a call waits for an approval before its agent gets a plain result, e.g. 45s, or `none`
+    /// How long a call waits for an approval before the agent is told to call again later, e.g. 45s, or `none`
     #[arg(long, value_name = "TIME")]
     hold_max: Option<String>,
     #[command(flatten)]

@@ -19,10 +19,10 @@ pub struct Money(#[schemars(with = "f64", range(min = 0))] pub u64);
 #[derive(Clone, Debug, Deserialize, Serialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Budget {
-    /// Most that the whole grant spends in a window. Default: no bound.
+    /// The total that all callers of the grant may spend in one window. Default: no bound.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max: Option<Spanned<Money>>,
-    /// Most that each person of a grant with `who` spends in a window. Default: no bound.
+    /// The amount that each person of a grant with `who` may spend in one window. Default: no bound.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub per_person: Option<Spanned<Money>>,
     /// `day`, `week`, `month` (UTC calendar), or a duration such as `12h`. Default: `month`.

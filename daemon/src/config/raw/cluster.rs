@@ -15,7 +15,7 @@ pub struct Cluster {
     /// or `~/.local/state`.
     pub data_dir: Option<Spanned<String>>,
     /// The node's name for people, 1 to 64 of `A-Z a-z 0-9 _ . -`; `${NAME}` is filled in from the environment. Default:
-    /// the machine's name.
+    /// the machine's name. A node keeps the name with which it first started.
     pub name: Option<Spanned<String>>,
     /// IP address and UDP port where other nodes connect; always mutual TLS, so it may be off loopback. Voters of a
     /// cluster of several need it. Default: none.

@@ -32,7 +32,7 @@ fn tools_with_different_prices_at_two_servers_share_one_budget_also_in_shadow_mo
         assert_eq!(denied.denial().unwrap(), "limit");
         assert_has(
             denied.text(),
-            &["the budget of `g`", "It starts over on 20", "-01 (UTC)"],
+            &["the budget of `g`", "is renewed on 20", "-01 (UTC)"],
         );
         assert_eq!(edit(&t).denial(), None);
         assert!(edit(&t).denial().is_some());

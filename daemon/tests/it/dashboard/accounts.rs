@@ -80,7 +80,8 @@ fn an_account_that_matches_gets_its_role_until_it_is_revoked_or_its_entry_change
         (stranger.status, stranger.header("set-cookie")),
         (403, None)
     );
-    assert!(stranger.text().contains("mallory"));
+    let why = "your account, mallory, has no access to this dashboard";
+    assert!(stranger.text().contains(why));
 
     let sign_in = |sub| {
         tab(

@@ -124,6 +124,8 @@ fn a_name_stays_text_in_pages_terminals_webhooks_and_spreadsheets() {
         "{message}"
     );
     assert!(!message.contains("<!channel>"), "{message}");
+    let sentence = "(00u1) wants to call the tool slow on the server s, using the grant ";
+    assert_has(&message, &[sentence]);
     let operator = operator(&gate);
     for line in ["audit", "approvals", "auth people", "audit --by person"] {
         let out = operator.done(line);

@@ -142,7 +142,7 @@ mod rows {
     pub const TOKEN_REPEATED: Rejection = closing(refuse(S::BAD_REQUEST, INVALID_REQUEST, "token_repeated", "The header authorization must come once"));
     pub const FAILED_TOKENS: Rejection = by(Bound::FailedTokensMinute, closing(retry(S::TOO_MANY_REQUESTS, "failed_tokens", 60, "Too many wrong tokens from this address")));
     pub const UNRESOLVED: Rejection = closing(retry(S::SERVICE_UNAVAILABLE, "grant_unresolved", 5, "This grant cannot be used on this node: its operator finds why in `tollgate status`"));
-    pub const OTHER_SERVER: Rejection = refuse(S::FORBIDDEN, RPC_GATEWAY, "other_server", "This grant does not cover this server");
+    pub const OTHER_SERVER: Rejection = refuse(S::FORBIDDEN, RPC_GATEWAY, "other_server", "Your token gives no access to this server: ask the gateway's operator");
 
     // Tokens of an issuer.
     pub const SIGN_IN: Rejection = challenging("token_missing", "Sign in as the header WWW-Authenticate says, or send a grant's token as `Authorization: Bearer tg_…`");
@@ -186,7 +186,7 @@ mod rows {
     pub const LOG_LEVEL: Rejection = refuse(S::OK, INVALID_PARAMS, "log_level", "params.level is no log level");
     pub const REQUEST_STATE: Rejection = refuse(S::OK, INVALID_PARAMS, "request_state", "No call waits for this requestState: it was used, is too old, or belongs to another request");
     pub const UNKNOWN_TASK: Rejection = refuse(S::OK, INVALID_PARAMS, "unknown_task", "Task not found: it is another grant's, it was not used for a day, or the cluster did not answer");
-    pub const MOVED: Rejection = retry(S::SERVICE_UNAVAILABLE, "session_moved", 1, "The way to the server has changed. Nothing was executed: send the request again");
+    pub const MOVED: Rejection = retry(S::SERVICE_UNAVAILABLE, "session_moved", 1, "The gateway's connection to the server has changed. Nothing was executed: send the request again");
     pub const NODE_UNREACHABLE: Rejection = internal(retry(S::SERVICE_UNAVAILABLE, "node_unreachable", 1, "The node that has this session cannot be reached. Nothing was executed"));
     pub const NODE_LOST: Rejection = internal(fail(S::BAD_GATEWAY, "node_lost", "The node that has this session broke off. The request may have been executed"));
     pub const DUPLICATE_ID: Rejection = refuse(S::BAD_REQUEST, INVALID_REQUEST, "duplicate_id", "A request with this id is in flight in this session: give each its own");
@@ -196,9 +196,9 @@ mod rows {
     pub const SESSIONS_RATE: Rejection = by(Bound::SessionsNewMinute, retry(S::TOO_MANY_REQUESTS, "sessions_new_minute", 60, "This grant opens sessions too fast (bounds.sessions_new_minute)"));
 
     // Endpoints for several servers.
-    pub const UNKNOWN_NAME: Rejection = refuse(S::OK, INVALID_PARAMS, "unknown_name", "Unknown name: here names begin with that of their server, as the list shows them");
+    pub const UNKNOWN_NAME: Rejection = refuse(S::OK, INVALID_PARAMS, "unknown_name", "Unknown name: no such tool or prompt exists here, or you have no access to its server. Use a name exactly as it is listed, or ask the gateway's operator for access");
     pub const NAME_CLASH: Rejection = refuse(S::OK, INVALID_PARAMS, "unknown_name", "Several servers here have this name: the gateway's operator must give one of them a `prefix`");
-    pub const NO_LIST: Rejection = fail(S::OK, "no_list", "No server has given its list");
+    pub const NO_LIST: Rejection = fail(S::OK, "no_list", "None of your servers has answered the request for its list: try again, or ask the gateway's operator");
     pub const UNKNOWN_RESOURCE: Rejection = refuse(S::OK, INVALID_PARAMS, "unknown_resource", "Resource not found: no server here has it, or several do. Use the server's own endpoint");
     pub const CURSOR: Rejection = refuse(S::OK, INVALID_PARAMS, "cursor", "The cursor is unknown, or the list has changed: begin with the first page");
     pub const CALL_TOOL: Rejection = refuse(S::OK, INVALID_PARAMS, "tool_name", "call_tool takes `name`, a string, and the tool's arguments inside `arguments`, an object");
@@ -231,7 +231,7 @@ mod rows {
     pub const CREDENTIALS: Rejection = fail(S::BAD_GATEWAY, "upstream_credentials", "The server behind the gateway refused the gateway's own credentials");
     pub const OAUTH: Rejection = fail(S::BAD_GATEWAY, "upstream_credentials", "The server behind the gateway wants an OAuth sign-in, and the gateway has no valid token for it: its log tells the operator what to do");
     pub const NOT_CONNECTED: Rejection = fail(S::BAD_GATEWAY, "not_connected", "The server behind the gateway needs the caller's own connection or key: call again for the link");
-    pub const NO_ACCOUNT: Rejection = refuse(S::FORBIDDEN, RPC_GATEWAY, "no_account", "This server is called in a person's name");
+    pub const NO_ACCOUNT: Rejection = refuse(S::FORBIDDEN, RPC_GATEWAY, "no_account", "This server is only for people who sign in, and your token belongs to no person");
     pub const THROTTLED: Rejection = fail(S::TOO_MANY_REQUESTS, "upstream_throttled", "The server behind the gateway answered");
     pub const UNAVAILABLE: Rejection = fail(S::SERVICE_UNAVAILABLE, "upstream_status", "The server behind the gateway answered");
     pub const REPLY: Rejection = fail(S::BAD_GATEWAY, "upstream_protocol", "The reply of the server behind the gateway was refused");

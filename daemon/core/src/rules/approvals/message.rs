@@ -84,14 +84,15 @@ fn slack(approval: &Approval, link: Option<String>) -> Value {
     let Approval {
         id, server, tool, ..
     } = approval;
-    let person = approval.named_person();
     // The id of a person's copy of a grant ends with their key, which tells an approver nothing.
-    let grant = crate::base::view::split_grant_id(&approval.grant)
-        .0
-        .to_owned();
-    let names = [&person, &approval.label].into_iter().flatten();
-    let who = names.fold(grant, |who, name| format!("{who}, {name}"));
-    let asks = format!("{who} asks to call {server}/{tool}: {}", approval.message);
+    let (grant, _) = crate::base::view::split_grant_id(&approval.grant);
+    let who = approval.named_person().unwrap_or("An agent".to_owned());
+    let label = approval.label.as_ref().map(|label| format!(" ({label})"));
+    let asks = format!(
+        "{who} wants to call the tool {tool} on the server {server}, using the grant {grant}{}. It needs approval: {}",
+        label.unwrap_or_default(),
+        approval.message
+    );
     let asks = escaped(&printable::line(&asks));
     let plain = |text: String| json!({ "type": "plain_text", "text": text, "emoji": false });
     let section = |text: Value| json!({ "type": "section", "text": text });
@@ -108,7 +109,7 @@ fn slack(approval: &Approval, link: Option<String>) -> Value {
         section(json!({ "type": "mrkdwn", "text": text }))
     }));
     let how = format!(
-        "Open until {}. tollgate approvals show {id}",
+        "You can answer until {}. In a terminal, run: tollgate approvals show {id}",
         approval.until
     );
     blocks.push(json!({ "type": "context", "elements": [plain(how)] }));
