@@ -81,7 +81,7 @@ fn a_policy_that_is_replaced_by_mistake_is_announced_recorded_and_brought_back()
     assert_eq!(denial(), None);
     for line in [
         "default: allows more: deny → allow",
-        "its counter ends",
+        "this limit no longer applies",
         "grants that have it (1): shop",
     ] {
         assert!(

@@ -374,35 +374,28 @@ impl std::fmt::Display for Summary {
     }
 }
 
-/// `30 per minute and session; with it goes 240 per minute and grant over all of its sessions`.
+/// `30 per minute for each session`, and the limit that goes with it for the whole grant.
 fn limit_text(limit: &ir::Limit, sessions_per_grant: u32) -> String {
     let wait = text::wait(limit.wait_ms);
+    let whom = text::counted_for(limit);
     let Kind::Rate(window) = limit.kind else {
         let max = limit.max.unwrap_or_default();
-        return format!(
-            "{max} in flight on each node for every {}{wait}",
-            limit.scope.as_str()
-        );
+        return format!("{max} in flight on each node {whom}{wait}");
     };
     let per = text::per(&window.name());
     let Some(max) = limit.max else {
-        return format!("counts {per} and {}, never refuses", limit.scope.as_str());
+        return format!("counts {per} {whom}, never refuses");
     };
     let of = match &limit.amount {
         Amount::From(path) => format!(" of {path}"),
         Amount::Fixed(_) => String::new(),
     };
-    let key = text::key(limit);
-    let mut out = format!(
-        "{}{of} {per} and {}{key}{wait}",
-        limit.scale.show(max),
-        limit.scope.as_str()
-    );
+    let mut out = format!("{}{of} {per} {whom}{wait}", limit.scale.show(max));
     if let Some(companion) = limit.companion(sessions_per_grant) {
         let all = limit.scale.show(companion.max.unwrap_or(max));
         let _ = write!(
             out,
-            "; also `{}`: {all} {per} and grant, over all of its sessions",
+            "; also `{}`: {all} {per} for each grant, over all of its sessions",
             companion.counter
         );
     }

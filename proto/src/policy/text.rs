@@ -4,7 +4,7 @@ use super::{
     ir::{Asked, Check, Condition, LimitKey, Literal, Step, Subject, TargetKind, Test},
     like::LikePattern,
 };
-use crate::limit::{Kind, Limit, Window};
+use crate::limit::{Kind, Limit, Scope, Window};
 use std::{borrow::Cow, fmt::Write};
 
 /// Longest sentence made from a rule, characters.
@@ -203,17 +203,30 @@ pub(crate) fn per(window: &str) -> String {
     }
 }
 
-/// What follows the description of a limit with a `key`.
-pub(crate) fn key(limit: &super::ir::Limit) -> String {
-    let each = match &limit.key {
-        None => return String::new(),
-        Some(LimitKey::Argument(path)) => format!("value of {path}"),
-        Some(LimitKey::Call(paths)) => {
-            let by: String = paths.iter().map(|path| format!(", by {path}")).collect();
-            format!("distinct call{by}")
-        }
+/// Says who has a counter of a limit: `for each grant`.
+pub(crate) fn counted_for(limit: &super::ir::Limit) -> String {
+    let scope = match limit.scope {
+        Scope::All => "for all callers together".to_owned(),
+        scope => format!("for each {}", scope.as_str()),
     };
-    format!(" and {each} (at most {})", limit.keys_max)
+    let most = limit.keys_max;
+    match &limit.key {
+        None => scope,
+        Some(LimitKey::Argument(path)) => {
+            format!("{scope}, counted separately for each value of {path} (up to {most} values)")
+        }
+        Some(LimitKey::Call(paths)) => {
+            let paths: Vec<_> = paths.iter().map(ToString::to_string).collect();
+            let same = if paths.is_empty() {
+                "arguments".to_owned()
+            } else {
+                paths.join(" and ")
+            };
+            format!(
+                "{scope}, counting only calls with the same tool and {same} (up to {most} different calls)"
+            )
+        }
+    }
 }
 
 /// What follows the description of a limit for which calls may wait.

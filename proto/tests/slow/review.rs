@@ -206,7 +206,7 @@ fn a_tool_that_leaves_a_shared_budget_allows_more() {
     let lifting = added.replace("refund_card: {", "refund_card: {instead_of: 'refund_*', ");
     assert_eq!(
         lines(&shared, &lifting)[0],
-        "tool refund_card: allows more: its calls no longer count towards the limit of `refund_*`, 1000 per day and grant"
+        "tool refund_card: allows more: its calls no longer count towards the limit of `refund_*`, 1000 per day for each grant"
     );
 }
 

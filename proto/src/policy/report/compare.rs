@@ -188,9 +188,9 @@ impl From<&Change> for PolicyChange {
                 ..
             } => {
                 let counter = match counter {
-                    CounterChange::Kept => "its counter is kept",
-                    CounterChange::StartsOver => "its counter starts at zero",
-                    CounterChange::Ends => "its counter ends",
+                    CounterChange::Kept => "what was used so far still counts",
+                    CounterChange::StartsOver => "counting starts at zero",
+                    CounterChange::Ends => "this limit no longer applies",
                 };
                 (
                     PolicyPart::Limit,
@@ -640,9 +640,8 @@ fn short(limit: &Limit) -> String {
         ir::Amount::Fixed(_) => String::new(),
     };
     format!(
-        "{max}{of} {per} and {}{}{}",
-        limit.scope.as_str(),
-        text::key(limit),
+        "{max}{of} {per} {}{}",
+        text::counted_for(limit),
         text::wait(limit.wait_ms)
     )
 }

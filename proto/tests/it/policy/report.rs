@@ -44,9 +44,9 @@ fn a_document_is_told_with_its_limits_companions_and_methods() {
         lines[2..6],
         [
             "  methods: all methods that the protocol version knows are allowed without a rule, but for tools/call, resources/read, prompts/get",
-            "  /tools/charge/limits/spend: 1000000 of args.amount per day and grant",
-            "  /tools/charge/limits/rate: 3 per minute and session; also `rate (all sessions)`: 24 per minute and grant, over all of its sessions",
-            "  /tools/charge/limits/2: 2 in flight on each node for every server",
+            "  /tools/charge/limits/spend: 1000000 of args.amount per day for each grant",
+            "  /tools/charge/limits/rate: 3 per minute for each session; also `rate (all sessions)`: 24 per minute for each grant, over all of its sessions",
+            "  /tools/charge/limits/2: 2 in flight on each node for each server",
         ]
     );
 }
@@ -138,16 +138,16 @@ fn what_changes_is_told_tool_by_tool_and_counter_by_counter() {
         [
             "default: allows more: deny → allow",
             "tool delete_account: allows more: hidden → allowed",
-            "limit /tools/charge/limits/2: allows more: gone: 2 in flight and server; its counter ends",
-            "limit /tools/charge/limits/rate: allows more: gone: 3 per minute and session; its counter ends",
+            "limit /tools/charge/limits/2: allows more: gone: 2 in flight for each server; this limit no longer applies",
+            "limit /tools/charge/limits/rate: allows more: gone: 3 per minute for each session; this limit no longer applies",
             "tool charge: removed rule: denies calls where args.amount is more than 50000",
             "tool charge: new rule: denies calls where args.amount is more than 40000",
             "tool drop: denied by default → always denied",
             "tool drop: new rule: denies every call",
             "tool list: allowed → hidden",
-            "limit /tools/charge/limits/new: new: 5 per day and grant; its counter starts at zero",
-            "limit /tools/charge/limits/rate: 3 per minute and session → 3 per hour and session; its counter starts at zero",
-            "limit /tools/charge/limits/spend: 1000000 of args.amount per day and grant → 500000 of args.amount per day and grant; its counter is kept",
+            "limit /tools/charge/limits/new: new: 5 per day for each grant; counting starts at zero",
+            "limit /tools/charge/limits/rate: 3 per minute for each session → 3 per hour for each session; counting starts at zero",
+            "limit /tools/charge/limits/spend: 1000000 of args.amount per day for each grant → 500000 of args.amount per day for each grant; what was used so far still counts",
         ]
     );
     assert!(changes.iter().any(|c| matches!(
@@ -175,9 +175,9 @@ fn a_policy_that_moves_to_another_dialect_starts_its_counters_over() {
     assert_eq!(
         lines,
         [
-            "limit /tools/t/limits/_rate_minute: allows more: gone: 3 per minute and grant; its counter ends",
+            "limit /tools/t/limits/_rate_minute: allows more: gone: 3 per minute for each grant; this limit no longer applies",
             "dialect: native → intercept",
-            "limit /tools/t/rules/0: 3 per minute and grant → 3 per minute and server; its counter starts at zero",
+            "limit /tools/t/rules/0: 3 per minute for each grant → 3 per minute for each server; counting starts at zero",
         ]
     );
 }
