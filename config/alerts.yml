@@ -216,6 +216,14 @@ groups:
           summary: "The grant {{ $labels.grant }} has spent {{ $value | humanizePercentage }} of its budget"
           description: "`tollgate usage --by person,tool --grant {{ $labels.grant }}` says where it went. Its priced calls are denied when nothing is left."
 
+      - alert: TollgateCallsKeepFailing
+        expr: max by (job) (tollgate_failing_callers) > 0
+        for: 2m
+        labels: { severity: info }
+        annotations:
+          summary: "Agents of {{ $labels.job }} keep calling a tool that fails"
+          description: "The dashboard's Overview names each caller and tool, and can stop the caller. `tollgate audit --failed` shows the calls."
+
       - alert: TollgateResourcesInactive
         expr: |
           tollgate_control_unresolved > 0

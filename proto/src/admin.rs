@@ -247,8 +247,10 @@ calls! {
     /// Shows calls, denials, failures and cost of all nodes, for any of the last 400 days.
     Viewer Get "/v1/usage" usage::GetTotals => usage::Totals;
 
-    /// Shows calls, denials and latency of all nodes over the last hour.
+    /// Shows calls, denials and latency of all nodes over the last 24 hours at most.
     Viewer Get "/v1/figures" figures::GetFigures => figures::Figures;
+    /// Tells another node when some callers' calls have last succeeded here, and failed since.
+    Viewer Get "/v1/figures/streaks" figures::GetStreaks => figures::Streaks;
 
     /// Shows the cluster and its members.
     Viewer Get "/v1/cluster" members::GetCluster => members::Cluster;
@@ -607,13 +609,34 @@ pub struct Counter {
     pub used: String,
     /// At most, as a decimal number.
     pub max: String,
-    /// Used of max, in tenths of a percent; may exceed 1,000 when `max` was lowered.
+    /// Used of max, in tenths of a percent; may exceed 1,000 when `max` was lowered. It is 0
+    /// for a counter that has ended.
     pub used_permille: u64,
     /// What dead nodes held unspent when they last reported. It is gone until the window ends, unless it is
     /// credited.
     pub lost: String,
     /// Who leased how much, for limits that the ledger holds.
     pub holders: Vec<members::Holder>,
+    /// Whether calls are still charged to it.
+    #[serde(default)]
+    pub state: CounterState,
+}
+
+/// A counter stays in the ledger until its window is over, even if its limit goes before that.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum CounterState {
+    /// Calls are charged to it.
+    #[default]
+    InForce,
+    /// No call is charged to it, because its limit or its grant was changed or is gone.
+    Ended,
+}
+
+impl Counter {
+    pub fn has_ended(&self) -> bool {
+        self.state == CounterState::Ended
+    }
 }
 
 /// Why a request is rejected for the value of one of its fields.

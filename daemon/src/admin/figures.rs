@@ -5,23 +5,23 @@ use super::{
     error::{AdminError, bad},
     guard::Caller,
     remembered::Remembered,
+    streaks::{self, CALLERS_MAX},
 };
 use crate::{
     clock,
-    figures::{KEPT_S, Sampler},
+    failures::FailureNotices,
+    figures::{DAY_S, DAY_STEP_S, KEPT_S, Sampler},
     metrics::{Counts, LATENCY_BUCKETS, latency_quantile_us},
 };
-use proto::admin::figures::{CallerCalls, Figures, GetFigures, Point};
+use proto::admin::figures::{CallerCalls, Figures, GetFigures, GetStreaks, Point};
 use std::sync::{
     Arc,
     atomic::{AtomicU64, Ordering::Relaxed},
 };
-use std::{cmp::Reverse, collections::BTreeMap};
+use std::{cmp::Reverse, collections::BTreeMap, time::Duration};
 
-/// So many failures in a row, on all nodes together, make a caller one that keeps failing.
-const FAILURES_MIN: u64 = 10;
-/// Most callers in each list of the figures.
-const CALLERS_MAX: usize = 100;
+/// How often the leader looks for calls that keep failing.
+const LOOK_PAUSE: Duration = Duration::from_secs(15);
 const POINTS: u64 = 60;
 /// The lengths that a point may have.
 const STEPS_S: [u64; 8] = [1, 2, 5, 10, 15, 20, 30, 60];
@@ -30,6 +30,7 @@ const STEPS_S: [u64; 8] = [1, 2, 5, 10, 15, 20, 30, 60];
 pub struct FleetFigures {
     pub(super) own: Arc<Sampler>,
     others: Remembered<GetFigures>,
+    pub(super) streaks: Remembered<GetStreaks>,
     /// The second of the oldest figures that another node had when it was last asked.
     others_oldest_s: AtomicU64,
 }
@@ -39,6 +40,7 @@ impl FleetFigures {
         Self {
             own,
             others: Remembered::default(),
+            streaks: Remembered::default(),
             others_oldest_s: AtomicU64::new(u64::MAX),
         }
     }
@@ -58,8 +60,8 @@ pub(super) async fn figures(
     request: GetFigures,
 ) -> Result<Figures, AdminError> {
     let (known, wanted) = (&state.figures, request.seconds.map(u64::from));
-    if wanted.is_some_and(|seconds| !(1..=KEPT_S).contains(&seconds)) {
-        return Err(bad(format!("`seconds` goes from 1 to {KEPT_S}")));
+    if wanted.is_some_and(|seconds| !(1..=DAY_S).contains(&seconds)) {
+        return Err(bad(format!("`seconds` goes from 1 to {DAY_S}")));
     }
     known.own.sample();
     let seconds = wanted.unwrap_or_else(|| known.covering_s());
@@ -75,6 +77,22 @@ pub(super) async fn figures(
         point.latency = Vec::new();
     }
     Ok(figures)
+}
+
+/// While this node leads, it keeps `tollgate_failing_callers` up to date and tells the webhooks.
+pub(crate) async fn watch_failures(state: Arc<AdminState>) {
+    let mut notices = FailureNotices::default();
+    loop {
+        tokio::time::sleep(LOOK_PAUSE).await;
+        let mut failing = Vec::new();
+        if state.cluster.local().leader == Some(state.cluster.node()) {
+            failing = gather(&state, 1).await.failing;
+        }
+        state.metrics.failing_callers(failing.len());
+        if let Some(view) = state.views.load() {
+            notices.tell(&view, &failing).await;
+        }
+    }
 }
 
 async fn gather(state: &AdminState, seconds: u64) -> Figures {
@@ -102,8 +120,8 @@ async fn gather(state: &AdminState, seconds: u64) -> Figures {
         figures.failing.extend_from_slice(&theirs.failing);
         figures.delayed.extend_from_slice(&theirs.delayed);
     }
-    figures.failing = by_caller(figures.failing, |own| Reverse(own.calls));
-    figures.failing.retain(|own| own.calls >= FAILURES_MIN);
+    let sums = by_caller(figures.failing, |own| Reverse(own.calls));
+    figures.failing = streaks::unbroken(state, sums).await;
     figures.delayed = by_caller(figures.delayed, |own| own.since_ms);
     completed(figures)
 }
@@ -209,7 +227,7 @@ pub(super) fn quantiles_us(buckets: &[u64]) -> (Option<u64>, Option<u64>) {
 fn step_s(seconds: u64) -> u64 {
     let mut steps = STEPS_S.into_iter();
     let fitting = steps.find(|step_s| step_s * POINTS >= seconds);
-    fitting.unwrap_or(KEPT_S / POINTS)
+    fitting.unwrap_or(DAY_STEP_S)
 }
 
 fn now_s() -> u64 {

@@ -5,8 +5,10 @@
 
 pub(super) mod change;
 pub(super) mod people;
+mod standing;
 
 use super::{
+    AdminState,
     names::{GrantLimit, Limits as Known, Nodes},
     quorum,
 };
@@ -16,9 +18,11 @@ use crate::{
 };
 use ::cluster::handle::Handle;
 use proto::{
-    admin::{COUNTERS_MAX, Counter, GetLimits, Limits, LostQuota, UsedUp, members::Holder},
+    admin::{
+        COUNTERS_MAX, Counter, CounterState, GetLimits, Limits, LostQuota, UsedUp, members::Holder,
+    },
     limit::{
-        CounterKey, Kind, Limit, Scale, Scope, identity,
+        CounterKey, Kind, Limit, Scale,
         ledger::{Counters, ROWS_MAX, Row},
     },
     time::{Now, rfc3339},
@@ -39,6 +43,8 @@ pub(super) struct Sources<'a> {
     pub(super) limiter: &'a Limiter,
     pub(super) handle: &'a Handle,
     pub(super) view: Option<&'a View>,
+    /// Without it, no other node is asked about its files.
+    pub(super) fleet: Option<&'a AdminState>,
 }
 
 /// Whose copy of the ledger is read.
@@ -68,8 +74,25 @@ struct Found {
     incomplete: Option<String>,
 }
 
-/// The counters that the query selects.
+/// The counters that the query selects, with those that have ended last.
 pub(super) async fn shown(from: &Sources<'_>, query: &GetLimits, now: Now) -> Limits {
+    let mut limits = read(from, query, now).await;
+    let top = query.top.unwrap_or(COUNTERS_MAX).min(COUNTERS_MAX);
+    let in_force = limits
+        .counters
+        .iter()
+        .filter(|counter| !counter.has_ended());
+    // The ledger knows no grants, so the counters of revoked ones may be among its fullest.
+    if top < ROWS_MAX && in_force.count() < top && limits.total > limits.counters.len() {
+        let mut wider = query.clone();
+        wider.top = Some(ROWS_MAX);
+        limits = read(from, &wider, now).await;
+    }
+    limits.counters.truncate(top);
+    limits
+}
+
+async fn read(from: &Sources<'_>, query: &GetLimits, now: Now) -> Limits {
     let local = from.limiter.find(&filter(query), now);
     let known = from.view.map(Known::of).unwrap_or_default();
     let status = quorum::status(from.handle).await;
@@ -101,43 +124,32 @@ pub(super) async fn shown(from: &Sources<'_>, query: &GetLimits, now: Now) -> Li
             )
         }
     };
-    let Some(found) = found else {
-        return Limits {
-            counters: local.states.iter().map(counter).collect(),
-            total: local.total,
-            ledger: false,
-            problem,
-            used_up,
-            incomplete: Some(
-                "a lease client knows only the counters that it has served: a voter knows all"
-                    .to_owned(),
-            ),
-        };
+    let in_memory = local.states.iter();
+    let in_memory = in_memory.filter(|state| found.is_none() || is_gate(state));
+    let mut counters: Vec<Counter> = in_memory.map(counter).collect();
+    let (left_out, incomplete) = match found {
+        Some(found) => {
+            counters.extend(joined_all(from, &found.rows, &known, &nodes, now));
+            let total = usize::try_from(found.total).unwrap_or(usize::MAX);
+            (total.saturating_sub(found.rows.len()), found.incomplete)
+        }
+        None => {
+            let why =
+                "a lease client knows only the counters that it has served: a voter knows all";
+            (local.total - counters.len(), Some(why.to_owned()))
+        }
     };
-    let gates = local.states.iter().filter(|state| is_gate(state));
-    let mut counters: Vec<Counter> = gates.map(counter).collect();
-    let total = usize::try_from(found.total).unwrap_or(usize::MAX);
-    let total = total.saturating_add(counters.len());
-    counters.extend(joined_all(
-        from,
-        &found.rows,
-        query.filter.as_deref(),
-        &known,
-        &nodes,
-        now,
-    ));
-    match query.top {
-        Some(_) => counters.sort_by_cached_key(|c| (Reverse(c.used_permille), place(c))),
-        None => counters.sort_by_cached_key(place),
-    }
-    counters.truncate(query.top.unwrap_or(COUNTERS_MAX).min(COUNTERS_MAX));
+    standing::settle(from, &mut counters, query.filter.as_deref(), now).await;
+    let total = counters.len().saturating_add(left_out);
+    let fullness = |counter: &Counter| Reverse(query.top.map(|_| counter.used_permille));
+    counters.sort_by_cached_key(|counter| (counter.has_ended(), fullness(counter), place(counter)));
     Limits {
         counters,
         total,
         ledger: status.is_some(),
         problem,
         used_up,
-        incomplete: found.incomplete,
+        incomplete,
     }
 }
 
@@ -322,62 +334,18 @@ fn named(from: &Sources<'_>, text: &str) -> NamedCounters {
     NamedCounters { keys, has_unknown }
 }
 
-/// Rows of the ledger under this node's names. `named` may be a person whom it has not served.
+/// Rows of the ledger under the names of the counters that this node has served.
 fn joined_all(
     from: &Sources<'_>,
     rows: &[Row],
-    named: Option<&str>,
     known: &Known,
     nodes: &Nodes,
     now: Now,
 ) -> Vec<Counter> {
-    let secret = from.handle.secret();
     let at_ms = from.handle.ledger_ms(now);
-    let states: Vec<Option<LimitState>> = rows
-        .iter()
-        .map(|row| from.limiter.named(row.key, now))
-        .collect();
-    let unnamed = rows
-        .iter()
-        .zip(&states)
-        .filter(|(_, state)| state.is_none());
-    let unnamed: BTreeMap<CounterKey, _> =
-        unnamed.map(|(row, _)| (row.key, row.identity)).collect();
-    let identities: BTreeSet<_> = unnamed.values().copied().collect();
-    let mut scopes = BTreeMap::new();
-    let mut of_reused_ids = BTreeMap::new();
-    for limit in from.view.into_iter().flat_map(GrantLimit::all) {
-        if matches!(limit.limit.scope, Scope::Grant | Scope::Caller) && limit.is_of_reused_id() {
-            of_reused_ids.insert((limit.limit.identity, limit.grant), limit.owner);
-        }
-        if identities.contains(&limit.limit.identity)
-            && let Some(key) = limit.counter(&secret)
-            && unnamed.contains_key(&key)
-        {
-            scopes.insert(key, limit.scope_value);
-        }
-        if let Some(person) = named
-            && let Some(key) = limit.counter_of_person(&secret, person)
-        {
-            scopes.insert(key, person);
-        }
-    }
-    let joined = rows.iter().zip(&states).map(|(row, state)| {
-        let limit = known.limit(row.identity);
-        let mut counter = joined(row, state.as_ref(), limit, nodes, at_ms);
-        if let Some(scope_value) = scopes.get(&row.key) {
-            counter.scope_value = (*scope_value).to_owned();
-        }
-        // A value that was shortened for display does not give the counter's key.
-        let value = counter.key.as_deref();
-        let owner = of_reused_ids.get(&(row.identity, &*counter.scope_value));
-        let present = owner
-            .filter(|_| value.is_none_or(|value| !value.ends_with('…')))
-            .map(|owner| identity::counter_key(&secret, row.identity, owner, value));
-        if present.is_some_and(|key| key != row.key) {
-            counter.scope_value.insert_str(0, "deleted:");
-        }
-        counter
+    let joined = rows.iter().map(|row| {
+        let state = from.limiter.named(row.key, now);
+        joined(row, state.as_ref(), known.limit(row.identity), nodes, at_ms)
     });
     joined.collect()
 }
@@ -411,9 +379,14 @@ fn joined(
     }
     let show = |units: u128| shown_units(scale.unwrap_or(Scale::Integer), units);
     let used = row.spent();
+    // The ledger forgets the `max` of a limit a minute after its end.
+    let max = match row.max {
+        0 => state.and_then(|state| state.max).unwrap_or(0),
+        max => max,
+    };
     let (max, used_permille) = match limit.is_some_and(|limit| limit.counts_only) {
         true => ("unlimited".to_owned(), 0),
-        false => (show(u128::from(row.max)), permille(used, row.max)),
+        false => (show(u128::from(max)), permille(used, max)),
     };
     let holders = row.holders.iter().map(|holding| Holder {
         node: nodes.name(holding.node),
@@ -491,6 +464,7 @@ fn counter(state: &LimitState) -> Counter {
         used_permille: state.used_permille(),
         lost: "0".to_owned(),
         holders: Vec::new(),
+        state: CounterState::InForce,
     }
 }
 
@@ -582,6 +556,7 @@ mod tests {
             limiter: &limiter,
             handle: &handle,
             view: None,
+            fleet: None,
         };
         let find = |filter: Option<&str>, top| {
             let query = GetLimits {

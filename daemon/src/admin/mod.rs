@@ -29,7 +29,7 @@ mod earlier;
 pub mod ended;
 mod error;
 mod exceptions;
-mod figures;
+pub(crate) mod figures;
 pub(crate) mod file_ends;
 mod fleet;
 mod guard;
@@ -69,6 +69,7 @@ pub mod sign_ins;
 mod stop;
 pub(crate) mod stopped_gateways;
 mod stored;
+mod streaks;
 #[cfg_attr(unix, path = "sys/unix.rs")]
 #[cfg_attr(windows, path = "sys/windows.rs")]
 mod sys;

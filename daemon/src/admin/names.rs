@@ -53,7 +53,9 @@ pub(super) struct GrantLimit<'a> {
     pub(super) limit: &'a Arc<Limit>,
     pub(super) grant: &'a str,
     /// The grant has `who`, so each of its people has counters.
-    is_for_people: bool,
+    pub(super) is_for_people: bool,
+    /// The grant is refused from this moment on. It is 0 for one that is revoked.
+    pub(super) end_ms: u64,
     /// Whose counter the grant's calls are charged to, unless they belong to a session: grant id, server name or `*`.
     pub(super) scope_value: &'a str,
     /// What stands for the grant in the keys of its counters.
@@ -63,13 +65,22 @@ pub(super) struct GrantLimit<'a> {
 impl<'a> GrantLimit<'a> {
     /// All limits of all grants, except those on calls in flight.
     pub(super) fn all(view: &'a View) -> impl Iterator<Item = Self> {
+        Self::with_gates(view).filter(|of_grant| matches!(of_grant.limit.kind, Kind::Rate(_)))
+    }
+
+    /// All limits of all grants.
+    pub(super) fn with_gates(view: &'a View) -> impl Iterator<Item = Self> {
         view.grants.values().flat_map(|grant| {
+            let end_ms = if grant.revoked {
+                0
+            } else {
+                grant.expires_ms.unwrap_or(u64::MAX)
+            };
             let bindings = grant.servers.values();
             let limits = bindings.flat_map(|binding| {
                 let limits = binding.policy.iter().flat_map(|policy| &policy.limits);
                 limits.map(move |limit| (limit, binding))
             });
-            let counted = limits.filter(|(limit, _)| matches!(limit.kind, Kind::Rate(_)));
             let first = grant.servers.values().next();
             let budget = first.and_then(|binding| binding.budget.as_ref());
             let of_budget = budget
@@ -77,14 +88,16 @@ impl<'a> GrantLimit<'a> {
                 .flat_map(|own| own.limits())
                 // An exception also has limits of the grant that it extends.
                 .filter(|limit| proto::policy::Budget::grant_of(&limit.label) == Some(&grant.id))
-                .map(|limit| Self {
+                .map(move |limit| Self {
+                    end_ms,
                     owner: &grant.id,
                     limit,
                     grant: &grant.id,
                     is_for_people: grant.who.is_some(),
                     scope_value: &grant.id,
                 });
-            let of_policies = counted.map(|(limit, binding)| Self {
+            let of_policies = limits.map(move |(limit, binding)| Self {
+                end_ms,
                 owner: binding.keys.owner(&grant.id),
                 limit,
                 grant: &grant.id,
@@ -97,11 +110,6 @@ impl<'a> GrantLimit<'a> {
             });
             of_policies.chain(of_budget)
         })
-    }
-
-    /// Whether a deleted grant with the same id may have left counters.
-    pub(super) fn is_of_reused_id(&self) -> bool {
-        self.owner != self.grant
     }
 
     /// Whether a text names the counter: it is part of the scope's value, or the whole id of the grant.

@@ -34,6 +34,7 @@ impl SameForAll for AwaitControl {}
 impl SameForAll for Show {}
 impl SameForAll for admin::GetGrant {}
 impl SameForAll for admin::figures::GetFigures {}
+impl SameForAll for admin::figures::GetStreaks {}
 impl SameForAll for admin::members::GetClock {}
 impl SameForAll for admin::nodes::GetNode {}
 impl SameForAll for admin::people::GetMe {}

@@ -218,6 +218,7 @@ handlers! { state, caller, body;
     admin::usage::GetTotals as request => super::usage::totals(state, request).await?;
 
     admin::figures::GetFigures as request => super::figures::figures(state, caller, request).await?;
+    admin::figures::GetStreaks as request => super::streaks::of_node(state, &request)?;
 
     GetCluster as _ => cluster::status(state).await;
     NewToken as request => cluster::token(state, caller, request).await?;
@@ -249,6 +250,7 @@ async fn limits(state: &AdminState, caller: &Caller, query: &GetLimits) -> Limit
         limiter: &state.limiter,
         handle: &state.cluster,
         view: view.as_deref(),
+        fleet: Some(state),
     };
     let mut limits = limits::shown(&from, query, now).await;
     if let Some((view, text)) = view.as_ref().zip(query.filter.as_ref())

@@ -40,7 +40,8 @@ enum Command {
     /// dead nodes held unspent when they last reported: it is unavailable until the window ends,
     /// unless `tollgate limits credit` returns it. LEASED TO names the nodes with what each has
     /// spent or still holds. COUNTER is the counter's key; if
-    /// this node does not know a counter's name, it shows only the key.
+    /// this node does not know a counter's name, it shows only the key. SHARE says `ended` if no call
+    /// is charged to the counter any more, because its limit or its grant was changed or is gone.
     ///
     /// The exit code is 1 if no quota can be leased.
     #[command(visible_alias = "list")]
@@ -63,30 +64,32 @@ enum Command {
         #[arg(long)]
         wrap: bool,
     },
-    /// Give back what dead nodes held of a counter in its present window
+    /// Make quota available again that was lost when a node died
     ///
-    /// A node counts as dead when it has restarted, was removed, or was silent for ten minutes. What it held unspent when it
-    /// last reported it may have spent afterwards, so nothing is certain to be unspent. Without --allow-excess this command
-    /// only shows how much it is, and the exit code is 1.
+    /// Each node reserves a part of a limit in advance. If the node crashes, is removed, or is silent
+    /// for ten minutes, the unused rest of that part is lost until the window ends. The node may have
+    /// used some of that rest after its last report, so giving it back can let calls exceed the limit.
+    ///
+    /// Without --allow-excess, this command only shows the lost amount, and exits with 1 if there is any.
     Credit {
         #[command(flatten)]
         which: Which,
-        /// Give it back although the limit may then be exceeded by as much. The audit trail records it
+        /// Give the lost amount back, although calls may then exceed the limit by that amount. The audit trail records this
         #[arg(long)]
         allow_excess: bool,
     },
     /// Start a counter's present window anew, as if nothing had been used
     ///
-    /// Calls that were admitted stay admitted: in this window the limit then lets through up to twice its max. The
-    /// audit trail records it.
+    /// The whole limit is available again. Together with the calls before the reset, up to twice the
+    /// limit's max can therefore pass in this window. The audit trail records the reset.
     Reset {
         /// The counter: its key as `tollgate limits show` prints it, or a text that fits only one counter. With --all: only
         /// limits (server/policy/tool/counter) whose name contains this text
         #[arg(required_unless_present = "all")]
         counter: Option<String>,
-        /// Instead of one counter, every window that counts as used up since `recover`, `restore`
-        /// or `accept-clock`. Each opens at the count that is known, so what was spent after that
-        /// can be spent twice. Other counters are not changed
+        /// Instead of one counter, open every limit that has denied all calls since `recover`,
+        /// `restore` or `accept-clock`. Each goes on from its last known count, so what was spent
+        /// after that count can be spent again. Other counters are not changed
         #[arg(long)]
         all: bool,
     },
@@ -278,7 +281,7 @@ fn find(gateway: &Gateway, counter: String) -> anyhow::Result<Counter> {
     let mut rates = found
         .counters
         .iter()
-        .filter(|counter| counter.ends_ms.is_some());
+        .filter(|counter| counter.ends_ms.is_some() && !counter.has_ended());
     match (rates.next(), rates.next()) {
         (Some(one), None) => Ok(one.clone()),
         (None, _) => {
@@ -396,6 +399,15 @@ fn text_with(limits: &Limits, columns: usize) -> String {
 
 fn counters_text(limits: &Limits, columns: usize) -> String {
     let row = |counter: &Counter| {
+        let permille = counter.used_permille;
+        let (max, share) = if counter.has_ended() {
+            (String::new(), "ended".to_owned())
+        } else {
+            (
+                counter.max.clone(),
+                format!("{}.{} %", permille / 10, permille % 10),
+            )
+        };
         vec![
             match counter.limit.is_empty() {
                 true => format!("(limit {})", counter.identity),
@@ -408,12 +420,8 @@ fn counters_text(limits: &Limits, columns: usize) -> String {
             counter.key.clone().unwrap_or_default(),
             counter.window.clone(),
             counter.used.clone(),
-            counter.max.clone(),
-            format!(
-                "{}.{} %",
-                counter.used_permille / 10,
-                counter.used_permille % 10
-            ),
+            max,
+            share,
             counter
                 .ends_ms
                 .map_or_else(String::new, |ms| span(ms.div_ceil(1_000))),
@@ -451,6 +459,7 @@ mod tests {
     fn counters_are_shown_with_what_is_used_and_when_the_window_ends() {
         let counter = Counter {
             person: None,
+            state: proto::admin::CounterState::InForce,
             limit: "flux/images/generate_image/_rate_minute".into(),
             counter: "1f".repeat(16),
             identity: "00".repeat(16),

@@ -2,7 +2,7 @@
 
 use super::{
     Failure, Reply, Visit,
-    ui::{self, Confirm, field::hidden, words},
+    ui::{self, Confirm, Tone, field::hidden, words},
 };
 use axum::{Router, routing::post};
 use maud::{Markup, html};
@@ -36,7 +36,7 @@ fn name(counter: &Counter) -> (String, &str) {
         return (format!("{kind} {grant}"), "");
     }
     let Some((server, rest)) = counter.limit.split_once('/') else {
-        return ("A limit of another node".to_owned(), "");
+        return ("A limit in another node's files".to_owned(), "");
     };
     let rest = rest.split_once('/').map_or(rest, |(_policy, rest)| rest);
     let name = match rest.rsplit_once('/') {
@@ -74,13 +74,13 @@ pub(super) async fn own_by(
 ) -> Result<Limits, Failure> {
     if has_people {
         let grant = grant.to_owned();
-        return visit.call(GetGrantCounters { grant }).await;
+        return visit.call(GetGrantCounters { grant }).await.map(in_force);
     }
     let request = GetLimits {
         filter: Some(grant.to_owned()),
         top: None,
     };
-    let mut found = visit.call(request).await?;
+    let mut found = in_force(visit.call(request).await?);
     found
         .counters
         .retain(|counter| is_of_grant(counter) && grant_of(counter) == grant);
@@ -112,7 +112,13 @@ pub(super) async fn matching(visit: &Visit, text: &str) -> Result<Vec<Counter>, 
         filter: Some(text.to_owned()),
         top: None,
     };
-    Ok(visit.call(request).await?.counters)
+    Ok(in_force(visit.call(request).await?).counters)
+}
+
+/// The pages of a grant and of a person show only what the next call is charged to.
+fn in_force(mut limits: Limits) -> Limits {
+    limits.counters.retain(|counter| !counter.has_ended());
+    limits
 }
 
 /// Whether the counter is of this grant's budget, or of one of its policies. One that all servers
@@ -137,18 +143,67 @@ pub(super) fn grant_of(counter: &Counter) -> &str {
 
 /// The first of these counters, with budgets before all others, and how many are left out.
 pub(super) fn list(visit: &Visit, counters: &[Counter]) -> Markup {
+    first_items(visit, counters, |counter| actions(visit, counter))
+}
+
+/// The same for a person's page, where nobody expects a button to affect the whole team.
+pub(super) fn list_of_person(visit: &Visit, counters: &[Counter]) -> Markup {
+    first_items(visit, counters, |counter| {
+        html! {
+            @if is_of_grant(counter) { (actions(visit, counter)) } @else { (ui::badge(Tone::Plain, "shared")) }
+        }
+    })
+}
+
+fn first_items(visit: &Visit, counters: &[Counter], more: impl Fn(&Counter) -> Markup) -> Markup {
     let mut sorted = Vec::from_iter(counters);
     sorted.sort_by_key(|counter| Budget::grant_of(&counter.limit).is_none());
+    sorted.truncate(ITEMS_MAX);
     html! {
-        ul.items { @for counter in sorted.iter().take(ITEMS_MAX) { (item(visit, counter, actions(visit, counter))) } }
+        (items(visit, &sorted, more))
         @if counters.len() > ITEMS_MAX {
             p.pad.muted.small { "This list leaves out " (counters.len() - ITEMS_MAX) " more. " code { "tollgate limits show" } " has all." }
         }
     }
 }
 
-/// One item of a `ul.items`: the limit, who fills it, and how full it is.
-pub(super) fn item(visit: &Visit, counter: &Counter, more: Markup) -> Markup {
+/// A list in which all amounts have the same decimals. Counts of calls stay whole numbers.
+pub(super) fn items(
+    visit: &Visit,
+    counters: &[&Counter],
+    more: impl Fn(&Counter) -> Markup,
+) -> Markup {
+    let used = words::decimals_of(counters.iter().map(|counter| &*counter.used));
+    let max = words::decimals_of(counters.iter().map(|counter| &*counter.max));
+    // Round limits stay short, as in `9.87 of 10`.
+    let max = if max == 0 { 0 } else { max.max(used) };
+    html! { ul.items { @for counter in counters { (item(visit, counter, usage(counter, [used, max]), more(counter))) } } }
+}
+
+fn usage(counter: &Counter, decimals: [usize; 2]) -> Markup {
+    let has_fractions = Budget::grant_of(&counter.limit).is_some()
+        || counter.used.contains('.')
+        || counter.max.contains('.');
+    let [used, max] = if has_fractions { decimals } else { [0, 0] };
+    let used = words::padded(&counter.used, used);
+    html! {
+        div.usage {
+            @if counter.has_ended() {
+                span.num.muted { (used) " used " (ui::badge(Tone::Plain, "ended")) }
+            } @else {
+                span.num {
+                    // Only a node that has the limit knows the unit of its amounts.
+                    @if counter.limit.is_empty() { b { (words::percent(counter.used_permille, 1_000)) } }
+                    @else { b { (used) } span.muted { " of " (words::padded(&counter.max, max)) } }
+                }
+                (ui::meter(counter.used_permille))
+            }
+        }
+    }
+}
+
+/// The limit, who fills it, and how full it is.
+fn item(visit: &Visit, counter: &Counter, usage: Markup, more: Markup) -> Markup {
     let (name, server) = name(counter);
     let who = ui::text(&counter.scope_value);
     html! {
@@ -170,14 +225,12 @@ pub(super) fn item(visit: &Visit, counter: &Counter, more: Markup) -> Markup {
                     @if let Some(key) = &counter.key { " · " (ui::text(key)) }
                     @if !server.is_empty() { " on " (ui::text(server)) }
                     " · " (counter.window)
-                    @if let Some(ms) = counter.ends_ms { ", " (words::span(ms)) @if counter.window.starts_with("rolling") { " until a call leaves it" } @else { " left" } }
+                    @if counter.has_ended() { ", no longer counts calls" }
+                    @else if let Some(ms) = counter.ends_ms { ", " (words::span(ms)) @if counter.window.starts_with("rolling") { " until a call leaves it" } @else { " left" } }
                 }
             }
-            div.usage {
-                span.num { b { (words::amount(&counter.used)) } span.muted { " of " (words::amount(&counter.max)) } }
-                (ui::meter(counter.used_permille))
-            }
-            (more)
+            (usage)
+            @if !counter.has_ended() { (more) }
         }
     }
 }
@@ -191,8 +244,8 @@ pub(super) fn actions(visit: &Visit, counter: &Counter) -> Markup {
             (Confirm {
                 id: &format!("credit-{}", counter.counter),
                 verb: "Credit",
-                question: &format!("Give back {} that dead nodes held?", words::amount(&counter.lost)),
-                consequence: "They may have spent it after their last report. The limit is then exceeded by as much.",
+                question: &format!("Give back {} that was lost when a node died?", words::amount(&counter.lost)),
+                consequence: "The node may have used some of this amount without reporting it. Calls can then exceed the limit by that much.",
                 action: &visit.url("limits/credit"),
                 fields: fields(),
             })
@@ -202,7 +255,7 @@ pub(super) fn actions(visit: &Visit, counter: &Counter) -> Markup {
                 id: &format!("reset-{}", counter.counter),
                 verb: "Reset",
                 question: &reset_question(counter),
-                consequence: "What was used in it is forgotten, so the whole limit can be used again.",
+                consequence: "The count goes back to zero, so the whole limit can be used again.",
                 action: &visit.url("limits/reset"),
                 fields: fields(),
             })
@@ -210,7 +263,7 @@ pub(super) fn actions(visit: &Visit, counter: &Counter) -> Markup {
     }
 }
 
-/// Names the limit and whom it counts, since a person's page also lists what a team shares.
+/// Names the limit and whom it counts, since a list has those of single people and of teams.
 fn reset_question(counter: &Counter) -> String {
     let (name, server) = name(counter);
     let whom = match Budget::grant_of(&counter.limit) {
@@ -239,9 +292,10 @@ struct Chosen {
 async fn reset(visit: Visit) -> Reply {
     let Chosen { counter } = visit.form()?;
     let done = visit.call(Reset { counter }).await;
-    visit.go_back(
-        done.map(|_| "The window starts anew. What a silent node holds still counts.".to_owned()),
-    )
+    visit.go_back(done.map(|_| {
+        "The limit is reset. Quota that an unreachable node has reserved still counts as used."
+            .to_owned()
+    }))
 }
 
 async fn credit(visit: Visit) -> Reply {
@@ -258,5 +312,5 @@ async fn credit(visit: Visit) -> Reply {
 
 async fn open(visit: Visit) -> Reply {
     let done = visit.call(OpenWindows::default()).await;
-    visit.go_back(done.map(|_| "The windows are open at their known counts. What was spent after those counts can be spent twice.".to_owned()))
+    visit.go_back(done.map(|_| "The limits admit calls again, from their last known counts. What was spent after those counts can be spent again.".to_owned()))
 }

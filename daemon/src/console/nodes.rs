@@ -18,7 +18,8 @@ use proto::{
     admin::{
         Counter, GetLimits, GetStatus, Limits, Reload, Status,
         members::{
-            AcceptClock, Cluster, GetCluster, Member, NewToken, OpenWindows, Remove, Snapshot,
+            AcceptClock, Cluster, Forget, GetCluster, Member, NewToken, OpenWindows, Remove,
+            Snapshot,
         },
         troubles::{self, Trouble},
     },
@@ -40,6 +41,7 @@ pub(super) fn router() -> Router {
         .route("/cluster/backup", post(backup))
         .route("/cluster/token", post(token))
         .route("/cluster/remove", post(remove))
+        .route("/cluster/forget", post(forget))
         .route("/cluster/accept-clock", post(accept_clock))
 }
 
@@ -112,7 +114,7 @@ fn problems(visit: &Visit, state: &Cluster, status: &Status) -> Markup {
                     id: "accept-clock",
                     verb: "Accept the time",
                     question: "Go on with the present time?",
-                    consequence: "Windows that have begun count as used up until they end or are opened.",
+                    consequence: "Limits then deny all calls until their present windows end, or until you open them on this page.",
                     action: &visit.url("cluster/accept-clock"),
                     fields: html! { (visit.token()) (visit.return_here()) },
                 }) }
@@ -121,12 +123,22 @@ fn problems(visit: &Visit, state: &Cluster, status: &Status) -> Markup {
                 div { (Confirm {
                     id: "open-windows",
                     verb: "Open them",
-                    question: "Open these windows?",
-                    consequence: "What was charged in them is not known, so their limits may be exceeded.",
+                    question: "Let these limits admit calls again?",
+                    consequence: "The cluster does not know how much of them was used, so calls may exceed them.",
                     action: &visit.url("limits/open"),
                     fields: html! { (visit.token()) (visit.return_here()) },
                 }) }
             }
+        }
+        @for stray in state.led.iter().flat_map(|led| &led.strays).take(PROBLEMS_MAX).filter(|_| visit.may::<Forget>()) {
+            div { (Confirm {
+                id: &format!("forget-{}", stray.node),
+                verb: &format!("Forget {}", stray.name),
+                question: &format!("Has {} stopped for good?", stray.name),
+                consequence: "The warning goes. If the node still runs, it can serve the grants in its files, and no stop reaches it.",
+                action: &visit.url("cluster/forget"),
+                fields: html! { (visit.token()) (visit.return_here()) (hidden("node", &stray.node)) },
+            }) }
         }
         @for (title, sentence) in others.problems().iter().take(PROBLEMS_MAX) {
             (ui::notice(Tone::Warn, html! { b { (title) ": " } (ui::message(sentence)) }))
@@ -294,7 +306,7 @@ fn leases(visit: &Visit, limits: &Limits) -> Markup {
         @if limits.counters.is_empty() {
             (ui::nothing("No counter is in use. One appears when a call meets a limit."))
         } @else {
-            ul.items { @for counter in &limits.counters { (limits::item(visit, counter, holders(counter))) } }
+            (limits::items(visit, &limits.counters.iter().collect::<Vec<_>>(), holders))
         }
         @if limits.total > limits.counters.len() {
             footer.pager { "The fullest " (limits.counters.len()) " of " (count(limits.total as u64)) ". Search for others." }
@@ -332,12 +344,19 @@ async fn accept_clock(visit: Visit) -> Reply {
     visit.go_back(done.map(|_| "The cluster goes on with the present time.".to_owned()))
 }
 
+#[derive(Deserialize)]
+struct ChosenNode {
+    node: String,
+}
+
+async fn forget(visit: Visit) -> Reply {
+    let nodes = vec![visit.form::<ChosenNode>()?.node];
+    let done = visit.call(Forget { nodes }).await;
+    visit.go_back(done.map(|_| "The node is forgotten.".to_owned()))
+}
+
 async fn remove(visit: Visit) -> Reply {
-    #[derive(Deserialize)]
-    struct Chosen {
-        node: String,
-    }
-    let nodes = vec![visit.form::<Chosen>()?.node];
+    let nodes = vec![visit.form::<ChosenNode>()?.node];
     let done = visit.call(Remove { nodes }).await;
     visit.go_back(done.map(|_| "The node is removed.".to_owned()))
 }

@@ -24,6 +24,7 @@ use proto::{
     },
     control::Kind,
 };
+use serde::Deserialize;
 use std::cmp::Reverse;
 
 /// Rows of each small list.
@@ -32,6 +33,22 @@ const ROWS: usize = 5;
 const NEARLY_FULL: u64 = 800;
 /// Codes of denials that have a colour of their own. All others share one.
 const CODES: [(&str, usize); 4] = [("rule", 1), ("limit", 2), ("approval", 3), ("stopped", 4)];
+
+/// The periods of the charts: each one's name in the address, its label, and its seconds. The
+/// last bar is still growing, so all but one second of a bar are left out.
+const PERIODS: [(&str, &str, Option<u32>); 5] = [
+    ("", "Auto", None),
+    ("5m", "5 min", Some(300 - 4)),
+    ("15m", "15 min", Some(900 - 14)),
+    ("1h", "1 h", Some(3_600 - 59)),
+    ("24h", "24 h", Some(86_400 - 1_799)),
+];
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Choice {
+    period: String,
+}
 
 pub(super) fn router() -> Router {
     Router::new().route("/", get(show))
@@ -52,7 +69,11 @@ async fn show(visit: Visit) -> Reply {
     if !visit.api.has_gateway() {
         return laptop::today::show(visit).await;
     }
-    let figures = visit.call(GetFigures::default()).await;
+    let Choice { period } = visit.query()?;
+    let chosen = PERIODS.into_iter().find(|(name, ..)| *name == period);
+    let (period, _, seconds) = chosen.unwrap_or(PERIODS[0]);
+    let local = false;
+    let figures = visit.call(GetFigures { seconds, local }).await;
     let is_quiet = !figures
         .as_ref()
         .is_ok_and(|figures| figures.total.calls > 0);
@@ -99,6 +120,12 @@ async fn show(visit: Visit) -> Reply {
         @if changed.len() > ROWS {
             (ui::notice(Tone::Warn, html! { (changed.len()) " servers have changed definitions. " (link("servers", "All servers")) }))
         }
+        nav.segments #periods aria-label="Period" {
+            @for (name, label, _) in PERIODS {
+                a href=(visit.url_with("", &[("period", name)])) aria-current=[(name == period).then_some("page")] { (label) }
+            }
+            (link("usage", "Longer"))
+        }
         @match &figures {
             Ok(figures) => {
                 (ui::gaps(&figures.unheard, &[]))
@@ -118,7 +145,8 @@ async fn show(visit: Visit) -> Reply {
     let seconds = figures.as_ref().map_or(3_600, |figures| {
         figures.points.len() as u64 * u64::from(figures.step_s)
     });
-    let about = html! { @if visit.api.is_alone() { "Over the last " } @else { "All nodes, over the last " } @if seconds >= 3_600 { "hour" } @else if seconds < 120 { "minute" } @else { (seconds / 60) " minutes" } "." };
+    let about = html! { @if visit.api.is_alone() { "Over the last " } @else { "All nodes, over the last " } @if seconds >= 86_400 { "24 hours" } @else if seconds >= 3_600 { "hour" } @else if seconds < 120 { "minute" } @else { (seconds / 60) " minutes" } "."
+    @if !period.is_empty() { " Calls from before a node's last restart are only in Usage." } };
     let page = Page::new(Section::Overview, "Overview", body).about(about);
     Ok(page
         .actions(stops::button(&visit, StopScope::All, "", "Stop calls"))
@@ -211,7 +239,7 @@ fn charts(figures: &Figures) -> Markup {
         series("median", 3, words::latency, &|point| point.p50_us),
     ];
     let slot_s = u64::from(figures.step_s);
-    let each = html! { span.muted.small { "per " @match slot_s { 1 => "second", 60 => "minute", _ => { (slot_s) " s" } } } };
+    let each = html! { span.muted.small { "per " @match slot_s { 1 => "second", 60 => "minute", 61.. => { (slot_s / 60) " min" }, _ => { (slot_s) " s" } } } };
     let bars = |about, series| Chart {
         about,
         marks: Marks::StackedBars,
@@ -246,7 +274,7 @@ fn limit_list(visit: &Visit, limits: &Limits) -> Markup {
     html! {
         @if let Some(why) = &limits.problem { div.pad { (ui::notice(Tone::Bad, html! { b { "No quota can be leased: " } (ui::message(why)) })) } }
         @if full.is_empty() { (ui::nothing("No limit is nearly used up.")) }
-        ul.items { @for counter in full { (limits::item(visit, counter, html! {})) } }
+        (limits::items(visit, &full, |_| html! {}))
     }
 }
 

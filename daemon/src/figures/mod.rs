@@ -1,4 +1,4 @@
-//! What this node has done in the last hour. It reads the metrics once a second, so no request does anything for it.
+//! What this node has done in the last 24 hours. It reads the metrics once a second, so no request does anything for it.
 
 use crate::{
     clock, lock,
@@ -14,6 +14,9 @@ use std::{
 
 /// How long the sum of all servers is kept, second by second.
 pub const KEPT_S: u64 = 3_600;
+/// How long it is kept in longer steps.
+pub const DAY_S: u64 = 86_400;
+pub const DAY_STEP_S: u64 = 1_800;
 /// How long each server's own counts are kept, and in which steps.
 const SERVER_KEPT_S: u64 = 300;
 const SERVER_STEP_S: u64 = 30;
@@ -30,6 +33,7 @@ struct Samples {
     /// When the metrics were last read, milliseconds since 1970.
     read_ms: u64,
     all: Ring,
+    day: Ring,
     servers: BTreeMap<ServerName, ServerSamples>,
 }
 
@@ -111,6 +115,8 @@ impl Sampler {
         }
         samples.all.add(before_s, &sum);
         samples.all.keep(KEPT_S, now_s);
+        samples.day.add(before_s - before_s % DAY_STEP_S, &sum);
+        samples.day.keep(DAY_S + DAY_STEP_S, now_s);
     }
 
     /// The second of the oldest figures.
@@ -121,7 +127,12 @@ impl Sampler {
     /// The sum of all servers from a second on, by the beginning of each step that has any counts.
     pub fn steps(&self, from_s: u64, step_s: u64) -> BTreeMap<u64, Counts> {
         let (samples, mut steps) = (lock(&self.state), BTreeMap::<u64, Counts>::new());
-        for (at_s, counts) in samples.all.0.iter().filter(|(at_s, _)| *at_s >= from_s) {
+        let ring = if step_s == DAY_STEP_S {
+            &samples.day
+        } else {
+            &samples.all
+        };
+        for (at_s, counts) in ring.0.iter().filter(|(at_s, _)| *at_s >= from_s) {
             steps.entry(at_s - at_s % step_s).or_default().add(counts);
         }
         steps

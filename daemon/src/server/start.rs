@@ -100,6 +100,7 @@ impl Gateway {
         spawn_local(admin::sign_ins::follow_revocations(state.clone()));
         spawn_local(admin::file_ends::store(state.clone()));
         spawn_local(admin::nodes::export_digest(state.clone()));
+        spawn_local(admin::figures::watch_failures(state.clone()));
         spawn_local(admin::troubles::export(state.clone()));
         tasks.admin = Some(spawn_local(
             listeners.serve(state, tasks.admin_stop.subscribe()),

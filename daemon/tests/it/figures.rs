@@ -4,11 +4,9 @@ use daemon::metrics::latency_quantile_us;
 use proto::admin::figures::GetFigures;
 use serde_json::json;
 use support::{
-    Gate,
     calls::config,
-    new_token,
     operator::{admin, figures},
-    upstream,
+    *,
 };
 
 #[test]
@@ -49,7 +47,38 @@ fn a_gateway_that_has_just_started_shows_each_second_and_counts_only_what_matter
             .windows(2)
             .all(|two| two[1].unix_s - two[0].unix_s == 60)
     );
-    let (seconds, local) = (Some(3_601), false);
+    let (seconds, local) = (Some(86_401), false);
     let error = admin(&gate, &GetFigures { seconds, local }).unwrap_err();
-    assert!(error.to_string().contains("from 1 to 3600"), "{error}");
+    assert!(error.to_string().contains("from 1 to 86400"), "{error}");
+}
+
+#[test]
+fn the_overview_shows_the_period_that_is_chosen() {
+    let _simulation = Simulation::beside_processes();
+    let server = upstream();
+    let token = new_token();
+    let policy = inline("p", &json!({ "version": "1", "default": "allow" }));
+    let sections = sections(&policy, &[("g", &token, "p")]);
+    let gate = Gate::start(&format!(
+        "servers: {{ s: {{ url: '{}' }} }}\n{sections}",
+        server.url()
+    ));
+    gate.client("s", &token).call("echo", json!({}));
+    pause(std::time::Duration::from_secs(320));
+    let tab = dashboard::Tab::open(&gate);
+    for (period, words, calls) in [
+        ("5m", "5 minutes", 0),
+        ("15m", "15 minutes", 1),
+        ("24h", "24 hours", 1),
+    ] {
+        let page = tab.page(&format!("?period={period}"));
+        assert!(
+            page.contains(&format!("Over the last {words}.")),
+            "{period}"
+        );
+        assert!(
+            page.contains(&format!("<dt>Calls</dt><dd><b>{calls}</b>")),
+            "{period}"
+        );
+    }
 }

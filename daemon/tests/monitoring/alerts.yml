@@ -146,6 +146,16 @@ tests:
           - { labels: '{alertname="TollgateOldNode", job="t"}', value: 1 }
           - { labels: '{alertname="TollgateDiskNearlyFull", job="t"}', value: 1 }
 
+  - name: calls that keep failing fire when the leader has counted them for two minutes
+    interval: 15s
+    input_series:
+      - { series: 'tollgate_failing_callers{job="t", instance="a"}', values: 0x40 2x20 0x20 }
+      - { series: 'tollgate_failing_callers{job="t", instance="b"}', values: 0x82 }
+    promql_expr_test:
+      - { expr: *firing, eval_time: 11m, exp_samples: [] }
+      - { expr: *firing, eval_time: 14m, exp_samples: [{ labels: '{alertname="TollgateCallsKeepFailing", job="t"}', value: 1 }] }
+      - { expr: *firing, eval_time: 17m, exp_samples: [] }
+
   - name: a budget fires at 80 %, once for all nodes, and ends with its window
     interval: 15s
     input_series:

@@ -36,6 +36,7 @@ const MODULES: &[(&str, &[&str])] = &[
     ),
     ("spans", &[]),
     ("rules/budgets", &["gateway"]),
+    ("rules/failures", &["gateway"]),
     ("rules/approvals", &["gateway"]),
     ("rules/deciders", &["gateway", "cluster"]),
     ("servers/sessions", &["Policy", "cluster"]),

@@ -28,7 +28,7 @@ use proto::{
 };
 use serde_json::json;
 use std::{
-    collections::{BTreeSet, HashMap},
+    collections::{BTreeSet, HashMap, HashSet},
     sync::Mutex,
     time::{Duration, Instant},
 };
@@ -111,6 +111,11 @@ impl BudgetWatch {
             if let Some(notes) = &notes {
                 add_noted(&mut watched, notes, cluster, now_ms).await;
             }
+            // The ledger still has the budget of a grant that has expired.
+            let grants = view.grants.values().filter(|grant| !grant.former);
+            let expired = grants.filter(|grant| !grant.lives(now_ms));
+            let expired: HashSet<&str> = expired.map(|grant| &*grant.id).collect();
+            watched.retain(|budget| !expired.contains(&*budget.grant));
             let mut used = Vec::new();
             for budget in &watched {
                 used.extend(

@@ -3,7 +3,7 @@
 
 use super::{
     Known, LedgerCopy, Nodes, QUERIES_MAX, Sources, counter, counter_key, is_gate, joined_all,
-    report,
+    report, standing,
 };
 use crate::{
     admin::{
@@ -131,9 +131,10 @@ pub(in crate::admin) async fn of_grant(
         limiter: &state.limiter,
         handle: &state.cluster,
         view: Some(&view),
+        fleet: None,
     };
     let nodes = Nodes::known(state.cluster.members().await);
-    let mut counters = joined_all(&from, &rows, None, &Known::of(&view), &nodes, now);
+    let mut counters = joined_all(&from, &rows, &Known::of(&view), &nodes, now);
     // Calls in flight are counted by each node, outside the ledger.
     for limit in limits.values().filter(|limit| limit.kind == Kind::InFlight) {
         let filter = Filter {
@@ -147,6 +148,7 @@ pub(in crate::admin) async fn of_grant(
     }
     name(&secret, &members, &mut counters);
     counters.retain(|counter| counter.person.is_some());
+    standing::settle(&from, &mut counters, None, now).await;
     counters.sort_by_key(|counter| Reverse(counter.used_permille));
     let total = counters.len();
     counters.truncate(COUNTERS_MAX);

@@ -37,7 +37,8 @@ pub struct Webhook {
     /// Whether messages contain the call's arguments. Default: false.
     #[serde(default)]
     pub arguments: bool,
-    /// What it is told of: `approvals`, `definitions` that have changed, and `budgets` that run out. Default: `[approvals]`.
+    /// What it is told of: `approvals`, `definitions` that have changed, `budgets` that run out, and
+    /// `failures` of a caller's calls in a row. Default: `[approvals]`.
     pub events: Option<Spanned<Vec<WebhookEvent>>>,
     /// An outbound proxy, as for a server. Default: none.
     pub proxy: Option<Spanned<String>>,

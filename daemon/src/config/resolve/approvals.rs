@@ -48,7 +48,7 @@ impl Resolver<'_> {
         if let Some(events) = raw.events.as_ref().filter(|events| events.is_empty()) {
             self.error(
                 events.at,
-                "this webhook would be told of nothing: name one or more of approvals, definitions and budgets",
+                "this webhook would be told of nothing: name one or more of approvals, definitions, budgets and failures",
             );
         }
         let ca_file = raw.ca_file.as_ref().map(|file| {

@@ -43,7 +43,7 @@ pub(super) async fn show(visit: Visit) -> Reply {
             div.stack {
                 (ui::card("Limits", html! {}, match &counters {
                     Ok(all) if all.is_empty() => ui::nothing("None of their limits is in use."),
-                    Ok(all) => limits::list(&visit, all),
+                    Ok(all) => limits::list_of_person(&visit, all),
                     Err(failure) => failure.part(),
                 }))
                 (sign_ins)

@@ -22,6 +22,23 @@ pub fn amount(decimal: &str) -> String {
     grouped
 }
 
+/// The most decimals that any of these amounts has.
+pub fn decimals_of<'a>(amounts: impl IntoIterator<Item = &'a str>) -> usize {
+    let fractions = amounts
+        .into_iter()
+        .filter_map(|amount| amount.split_once('.'));
+    fractions.map(|(_, digits)| digits.len()).max().unwrap_or(0)
+}
+
+/// An amount that is filled up with zeros to so many decimals: `2.70`.
+pub fn padded(decimal: &str, decimals: usize) -> String {
+    let (whole, digits) = decimal.split_once('.').unwrap_or((decimal, ""));
+    if decimals == 0 || !whole.ends_with(|last: char| last.is_ascii_digit()) {
+        return amount(decimal);
+    }
+    format!("{}.{digits:0<decimals$}", amount(whole))
+}
+
 /// `1 server`, `2 servers`
 pub fn counted(number: usize, noun: &str) -> String {
     let plural = if number == 1 { "" } else { "s" };
@@ -109,4 +126,16 @@ pub fn relative_text(time: &str) -> Markup {
 pub fn time_of_day(unix_ms: u64) -> Markup {
     let exact = rfc3339(unix_ms);
     html! { time datetime=(exact) title=(exact) data-clock { (exact.get(11..19).unwrap_or_default()) " UTC" } }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_amounts_of_a_column_get_the_same_decimals() {
+        let column = ["9.86", "2.7", "0.705", "1200", "unlimited"];
+        let shown = column.map(|amount| padded(amount, decimals_of(column)));
+        assert_eq!(shown, ["9.860", "2.700", "0.705", "1,200.000", "unlimited"]);
+    }
 }

@@ -2,7 +2,9 @@
 
 mod charges;
 mod configuration;
+mod ended;
 mod loops;
+mod streaks;
 mod usage;
 
 use serde_json::{Value, json};

@@ -399,3 +399,36 @@ fn a_stop_that_covers_no_tool_says_so_and_a_wrong_time_is_marked() {
     let said = between(&page, r#"id="said""#, r#"id="gone""#);
     assert!(said.contains("zzz_*") && !said.contains("brief"), "{said}");
 }
+
+#[test]
+fn a_dead_node_that_was_removed_can_be_forgotten_on_the_same_page() {
+    let token = new_token();
+    let policy = inline("p", &json!({ "version": "1", "default": "allow" }));
+    let sections = sections(&policy, &[("g", &token, "p")]);
+    let files = format!("servers: {{ s: {{ url: 'http://127.0.0.1:1/mcp' }} }}\n{sections}");
+    let port = free_port();
+    let mut voter = nodes::Node::new("near", "voter", Some(port), &[], &files);
+    voter.init();
+    voter.start();
+    let mut client = nodes::Node::new("far", "client", None, &[port], &files);
+    client.join(&voter, "client");
+    client.kill();
+    let tab = Tab::open(voter.gate());
+    eventually("it is missed", || tab.page("cluster").contains("not heard"));
+    let page = tab.submit("cluster/remove", &[("node", "far"), ("return", "cluster")]);
+    assert!(page.contains("The node is removed"), "{page}");
+    let page = tab.page("cluster");
+    assert!(
+        page.contains("may still serve") && page.contains("Forget far"),
+        "{page}"
+    );
+    tab.submit(
+        "cluster/forget",
+        &[("node", between(&page, r#"id="forget-"#, "\""))],
+    );
+    let page = tab.page("cluster");
+    assert!(
+        !page.contains("may still serve") && !page.contains("Forget far"),
+        "{page}"
+    );
+}

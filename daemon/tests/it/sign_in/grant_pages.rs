@@ -89,11 +89,10 @@ fn a_node_names_counters_that_it_has_not_served_and_a_reset_names_its_limit() {
         shown.matches("Name of ana").count() == 2
     });
     let tab = Tab::open(&gate);
-    for path in ["grants/show?name=design", "grants/person?name=ana"] {
-        let questions = [
-            "Reset “Budget of design” for everybody who has the grant design?",
-            "budget in design” for Name of ana",
-        ];
-        assert_has(tab.page(path), &questions);
-    }
+    let of_team = "Reset “Budget of design” for everybody who has the grant design?";
+    let her_own = "budget in design” for Name of ana";
+    assert_has(tab.page("grants/show?name=design"), &[of_team, her_own]);
+    let her_page = tab.page("grants/person?name=ana");
+    assert_has(&her_page, &["Budget of design", her_own]);
+    assert!(!her_page.contains(of_team));
 }

@@ -136,7 +136,8 @@ impl Ledger {
     }
 
     /// What ended sessions have taken with them of windows that last beyond `present_ms`, and what
-    /// the sessions of silent nodes hold. If there are such sessions, this reads every counter.
+    /// the sessions of silent nodes hold. Limits that no node defines any more are left out. If
+    /// there are such sessions, this reads every counter.
     pub fn losses(&self, present_ms: u64, silent: &BTreeSet<NodeId>) -> Vec<Loss> {
         if silent.is_empty() && self.nodes.lost().next().is_none() {
             return Vec::new();
@@ -158,9 +159,11 @@ impl Ledger {
             loss.limits += limits;
             loss.end_ms = loss.end_ms.max(end_ms);
         };
+        let matters =
+            |end_ms, identity| end_ms > present_ms && self.defined_max(identity).is_some();
         let mut limits = BTreeSet::new();
         for ((end_ms, identity), allowance) in self.allowances.iter() {
-            if end_ms > present_ms
+            if matters(end_ms, identity)
                 && allowance.as_row().out > 0
                 && let Some(is_final) = is_final(allowance.node, allowance.session)
             {
@@ -169,7 +172,10 @@ impl Ledger {
             }
         }
         let counters = self.counters.freeze();
-        for (_, end_ms, counter) in counters.iter().filter(|(_, end, _)| *end > present_ms) {
+        let counters = counters.iter();
+        for (_, end_ms, counter) in
+            counters.filter(|(_, end_ms, counter)| matters(*end_ms, counter.identity()))
+        {
             for row in counter.rows() {
                 let held = is_final(row.node, row.session).filter(|_| row.out > row.spent);
                 if held == Some(false) {
@@ -265,10 +271,14 @@ impl Frozen {
         fixed.chain(spans)
     }
 
-    /// How much of its `max` a counter has spent.
+    /// How much of its `max` a counter has spent: nothing if no node defines its limit any more.
     fn permille(&self, counter: &Counter, end_ms: u64) -> u64 {
         let deductions = self.deductions();
-        let max = max_of(deductions, counter);
+        let limit = deductions.limits.get(counter.identity());
+        let Some(limit) = limit.filter(|limit| limit.retired_ms.is_none()) else {
+            return 0;
+        };
+        let max = limit.active_max;
         let tally = deductions.tally(counter, end_ms, None);
         let unspent = tally.held.saturating_add(tally.lost);
         let spent = used_shown(tally.used, max).saturating_sub(unspent);
@@ -276,7 +286,7 @@ impl Frozen {
     }
 }
 
-/// The active `max` of a counter's limit: 0 if no node defines the limit any more.
+/// The active `max` of a counter's limit: 0 once the ledger has forgotten the limit.
 fn max_of(deductions: Deductions<'_>, counter: &Counter) -> u64 {
     let limit = deductions.limits.get(counter.identity());
     limit.map_or(0, |limit| limit.active_max)

@@ -23,11 +23,17 @@ pub use day::{Day, period};
 pub(crate) use part::{Header, PART_BYTES_MAX};
 pub use report::{AbsentNode, Column, Report, Selection};
 pub(crate) use store::Store;
+pub use streaks::streak_id;
 
 use crate::{base::clock, lock};
 use meter::Meter;
 use part::{Part, first_id, random_id};
-use proto::{admin::figures::CallerCalls, audit::Record, id::NodeId, time::Now};
+use proto::{
+    admin::figures::{CallerCalls, Streak},
+    audit::Record,
+    id::NodeId,
+    time::Now,
+};
 use std::{
     collections::BTreeMap,
     fmt, io,
@@ -114,8 +120,7 @@ impl DailyTotals {
     /// Counts a record, if it is that of a tool's call.
     #[inline]
     pub fn count(&self, record: &Record) {
-        self.meter
-            .count(record, Day::of(self.cluster_ms(record.unix_ms)));
+        self.meter.count(record, self.cluster_ms(record.unix_ms));
     }
 
     /// Whether any part here is known to be of this node.
@@ -138,12 +143,19 @@ impl DailyTotals {
         own.streaks.all()
     }
 
+    /// This node's part of the streaks with these [ids](streak_id).
+    pub fn streaks(&self, ids: &[u64]) -> Vec<Streak> {
+        let own = &mut *lock(&self.own);
+        self.collect(own);
+        ids.iter().map(|id| own.streaks.of(*id)).collect()
+    }
+
     fn collect(&self, own: &mut Own) {
-        let now_ms = clock::now().unix_ms;
-        own.streaks.forget_old(now_ms);
-        self.meter.drain(|day, names, sums| {
-            self.part(&mut own.parts, day).add(names, sums);
-            own.streaks.note(names, sums, now_ms);
+        own.streaks
+            .forget_old(self.cluster_ms(clock::now().unix_ms));
+        self.meter.drain(|day, names, row| {
+            self.part(&mut own.parts, day).add(names, row.sums);
+            own.streaks.note(names, &row.streak);
         });
     }
 

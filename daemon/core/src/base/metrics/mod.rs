@@ -266,6 +266,9 @@ impl Metrics {
     pub fn certificate_end(&self, unix_ms: u64) {
         self.registry.set(CERTIFICATE_END, (unix_ms / 1_000) as f64);
     }
+    pub fn failing_callers(&self, count: usize) {
+        self.registry.set(table::FAILING_CALLERS, count as f64);
+    }
     pub fn set_troubles(&self, all: Vec<Trouble>) {
         // No node can tell that by itself, so Prometheus compares their digests.
         for kind in KINDS.iter().filter(|kind| **kind != FILES_DIFFER) {

@@ -66,6 +66,8 @@ metrics! {
         "Calls that a server has answered with an error: tool_error (a result with isError), rpc_error.";
     BUDGET_SPENT: Gauge "tollgate_budget_spent_ratio" ["grant"]
         "The share of a grant's budget that is spent or lost in its window, from 0 to 1. Only voters have it.";
+    FAILING_CALLERS: Gauge "tollgate_failing_callers" []
+        "Pairs of a caller and a tool whose last ten or more calls have failed, on all nodes together, up to 100. Only the leader counts them.";
     REFUNDS: Counter "tollgate_refunds_total" ["server"]
         "Charges refunded because the upstream certainly did not act.";
     HTTP_ERRORS: Counter "tollgate_http_protocol_errors_total" []

@@ -43,6 +43,8 @@ pub enum WebhookEvent {
     Definitions,
     /// A grant's budget that is 80 % spent, or has denied its first call.
     Budgets,
+    /// A caller whose last ten or more calls of one tool have failed.
+    Failures,
 }
 
 /// The URL's path and the key are secrets.
