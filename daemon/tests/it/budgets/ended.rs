@@ -113,9 +113,10 @@ fn a_counter_is_in_force_exactly_if_the_next_calls_are_charged_to_it() {
                 tokens.extend(change_grant(&gate, &mut rng, &mut grants));
             }
             let before = counters(&gate, None);
-            for token in &tokens {
-                call(&gate, token);
-            }
+            // A token that is refused stays so, and an address may show only so many wrong ones.
+            tokens.retain(|token| call(&gate, token).status == 200);
+            // While a node waits for a lease, it reports its calls only in the next round.
+            pause(Duration::from_secs(5));
             for after in counters(&gate, None) {
                 let place = format!("seed {seed}, step {step}: {after:?}");
                 let earlier = before.iter().find(|known| known.counter == after.counter);
