@@ -256,34 +256,19 @@ fn rows(visit: &Visit, totals: &Totals) -> Markup {
         .map(|own| (own.as_str(), ""))
         .chain(figures)
         .collect();
-    let costs = aligned(totals.rows.iter().map(|row| &*row.sums.cost));
+    let decimals = words::decimals_of(totals.rows.iter().map(|row| &*row.sums.cost));
     let rows = html! {
-        @for (row, cost) in totals.rows.iter().zip(costs) {
+        @for row in &totals.rows {
             tr {
                 @for column in 0..totals.by.len().min(row.key.len()) { td.key { (cell(visit, totals, row, column)) } }
                 td.num { (count(row.sums.calls)) }
                 td.num.wide { (count(row.sums.denied)) }
                 td.num.wide { (count(row.sums.failed)) }
-                td.num { (cost) }
+                td.num { (words::padded(&row.sums.cost, decimals)) }
             }
         }
     };
     table(&columns, rows)
-}
-
-/// The amounts of a column, each with as many decimals as the most exact one needs.
-fn aligned<'a>(amounts: impl Iterator<Item = &'a str>) -> Vec<String> {
-    let parts = amounts.map(|amount| amount.split_once('.').unwrap_or((amount, "")));
-    let parts: Vec<_> = parts.collect();
-    let places = parts.iter().map(|(_, decimals)| decimals.len()).max();
-    let padded = |(whole, decimals): &(&str, &str)| match places {
-        None | Some(0) => words::amount(whole),
-        Some(places) => words::amount(&format!(
-            "{whole}.{decimals:0<width$}",
-            width = places.max(2)
-        )),
-    };
-    parts.iter().map(padded).collect()
 }
 
 fn cell(visit: &Visit, totals: &Totals, row: &TotalsRow, column: usize) -> Markup {

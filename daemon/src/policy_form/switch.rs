@@ -101,7 +101,7 @@ impl PolicyForm {
         if !is_limited || action == Action::Allow || !row.limits.is_empty() {
             return Ok(form);
         }
-        row.limits.push(Limit::new(30, "minute"));
+        row.limits.push(Limit::new(30, "rolling minute"));
         form.with_row(tool, &row, &[])
     }
 
