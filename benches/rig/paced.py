@@ -76,8 +76,8 @@ class Fleet:
         """Starts one node, or three voters and lease clients, and proves that each enforces its policy."""
         limits = [{"counter": "calls", "scope": "grant", "max": limit.calls,
                    "window": f"{limit.seconds}s"}] if limit else []
-        if limit and limit.is_rolling:
-            limits[0]["rolling"] = True
+        if limit:
+            limits[0]["rolling"] = limit.is_rolling
         condition = {"path": "args.height", "op": "lte", "value": calls.SIDE_MAX}
         rule = {"require": [{"conditions": [condition], "on_deny": calls.TOO_LARGE}],
                 "limits": limits}

@@ -1,4 +1,4 @@
-# At most 30 images in any 60 seconds, for each grant. Without `rolling`, up to 60 could pass around the end of a minute.
+# At most 30 images in any 60 seconds, for each grant. A window of a minute or less also rolls without the key `rolling`.
 version: "1"
 default: deny
 tools:

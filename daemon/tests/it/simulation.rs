@@ -54,7 +54,8 @@ fn a_limit_holds_through_a_restart_until_its_window_ends() {
     let _simulation = Simulation::start();
     let server = upstream();
     let token = new_token();
-    let tools = json!({ "echo": { "limits": [{ "counter": "c", "window": "minute", "max": 1 }] } });
+    let limit = json!({ "counter": "c", "window": "minute", "rolling": false, "max": 1 });
+    let tools = json!({ "echo": { "limits": [limit] } });
     let gate = Gate::start(&config(
         &json!({ "s": { "url": server.url() } }),
         &tools,

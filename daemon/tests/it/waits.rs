@@ -44,11 +44,7 @@ fn a_rolling_limit_is_shown_over_its_span_and_can_be_reset() {
     assert_eq!(admitted(), 3);
     for _ in 0..2 {
         pause(Duration::from_secs(25));
-        assert!(
-            call()
-                .text()
-                .contains("Limit of 3 per rolling minute reached")
-        );
+        assert!(call().text().contains("Limit of 3 per minute reached"));
         let shown = setups::quota::shown(&gate, "g0");
         let counter = &shown["counters"][0];
         assert_eq!(

@@ -1,13 +1,14 @@
 # The revision that release 597c760 gives each policy, as its `tollgate check FILE` prints it. Audit lines name a policy
 # by its revision, so a value here changes only when the document changes or its meaning is corrected.
+# The policies with a window of a minute or less have the revision of their rolling form.
 # A case is a `file` of config/policies or a `document`; together the documents have every key of the three formats.
 
-- {file: flux_edit_image.yaml, revision: "611753982bc2246a"}
-- {file: flux_generate_image.yaml, revision: "d93e11472a0c457b"}
-- {file: generate_image.yaml, revision: "22030f5fc240fdb2"}
-- {file: img2img.json, revision: "419c3613c3bee7f5"}
-- {file: inpaint.json, revision: "8856fe6b164e5e20"}
-- {file: payments.json, revision: "0a1830d0486908a8"}
+- {file: flux_edit_image.yaml, revision: "f744eddbfb181f27"}
+- {file: flux_generate_image.yaml, revision: "aabc3fd79bd3ed68"}
+- {file: generate_image.yaml, revision: "05588f4704c58095"}
+- {file: img2img.json, revision: "a25991e1062013b1"}
+- {file: inpaint.json, revision: "6b6602d6968bf793"}
+- {file: payments.json, revision: "d85964ac7d81de11"}
 - {file: payments.yaml, revision: "52cc1ef71482cda8"}
 # Release 0.3.0 is the first that reads this one.
 - {file: rolling.yaml, revision: "22514e652781e2c0"}
@@ -47,7 +48,7 @@
         deny_if: [{conditions: [], on_deny: Never}]
 
 - case: native, every kind of limit
-  revision: "3870866281d9b1b7"
+  revision: "c89fa6adde4e20a5"
   document: |
     version: "1"
     default: deny
@@ -148,7 +149,7 @@
       "*": {rules: [{name: user, conditions: [{path: args.user, op: exists, value: true}]}]}
 
 - case: catalogue, every kind of rule
-  revision: "151d8c3e98509307"
+  revision: "f32ad4001c71ee0d"
   document: |
     default: deny
     tools:

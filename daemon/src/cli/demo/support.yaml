@@ -3,7 +3,7 @@ default: deny
 tools:
   list_customers:
     limits:
-      - { counter: calls, window: minute, rolling: true, max: 240, scope: grant }
+      - { counter: calls, window: minute, max: 240, scope: grant }
   delete_customer:
     approve:
       - message: A customer would be deleted

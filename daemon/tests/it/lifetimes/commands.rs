@@ -27,11 +27,20 @@ fn metric(gate: &Gate, name: &str) -> u64 {
 
 #[test]
 fn a_visit_takes_at_most_twelve_commands_and_a_first_call_one_commit() {
+    assert!(commands_of_a_visit(false) <= 12);
+}
+
+#[test]
+fn a_rolling_limit_adds_a_refill_for_each_counter_that_a_visit_calls_three_times() {
+    assert!(commands_of_a_visit(true) <= 12 + 4);
+}
+
+fn commands_of_a_visit(is_rolling: bool) -> u64 {
     let _simulation = simulation_unless_binary();
     let upstreams = [(); 8].map(|()| only(Eras::Legacy));
     let servers = (upstreams.iter().enumerate())
         .map(|(at, server)| (format!("s{at}"), json!({ "url": server.url() })));
-    let limit = json!({ "counter": "calls", "window": "minute", "max": 30 });
+    let limit = json!({ "counter": "calls", "window": "minute", "rolling": is_rolling, "max": 30 });
     let tools = json!({ "echo": { "limits": [limit] } });
     let tokens = [new_token(), new_token()];
     let gate = Gate::start(&config(
@@ -71,7 +80,8 @@ fn a_visit_takes_at_most_twelve_commands_and_a_first_call_one_commit() {
     assert_eq!(executed.sum::<usize>(), 2 * CALLS);
     println!("{commands} commands; commits during each call: {commits:?}");
     assert!(before > 0 && syncs() > 0, "the metrics count nothing");
-    assert!(commands <= 12 && commits.iter().all(|commits| *commits <= 1));
+    assert!(commits.iter().all(|commits| *commits <= 1));
+    commands
 }
 
 #[test]

@@ -45,7 +45,7 @@ fn a_document_is_told_with_its_limits_companions_and_methods() {
         [
             "  methods: all methods that the protocol version knows are allowed without a rule, but for tools/call, resources/read, prompts/get",
             "  /tools/charge/limits/spend: 1000000 of args.amount per day for each grant",
-            "  /tools/charge/limits/rate: 3 per minute for each session; also `rate (all sessions)`: 24 per minute for each grant, over all of its sessions",
+            "  /tools/charge/limits/rate: 3 per rolling minute for each session; also `rate (all sessions)`: 24 per rolling minute for each grant, over all of its sessions",
             "  /tools/charge/limits/2: 2 in flight on each node for each server",
         ]
     );
@@ -79,9 +79,9 @@ fn a_call_is_told_with_the_rule_that_decided() {
     );
     assert_eq!(
         say("charge", r#"{"amount": 12.5}"#),
-        "admitted by /tools/charge at p.json:4:5\n  /tools/charge/limits/rate: 1 of 3 per minute, session\n  \
+        "admitted by /tools/charge at p.json:4:5\n  /tools/charge/limits/rate: 1 of 3 per rolling minute, session\n  \
          /tools/charge/limits/spend: 12.5 of 1000000 per day, grant\n  \
-         /tools/charge/limits/rate: 1 of 3 per minute, grant\n  /tools/charge/limits/2: 1 of 2 in flight, server\n"
+         /tools/charge/limits/rate: 1 of 3 per rolling minute, grant\n  /tools/charge/limits/2: 1 of 2 in flight, server\n"
     );
     assert!(
         say("charge", "{}").starts_with("denied (rule) by /tools/charge/deny_if/0 at p.json:5:")
@@ -139,14 +139,14 @@ fn what_changes_is_told_tool_by_tool_and_counter_by_counter() {
             "default: allows more: deny → allow",
             "tool delete_account: allows more: hidden → allowed",
             "limit /tools/charge/limits/2: allows more: gone: 2 in flight for each server; this limit no longer applies",
-            "limit /tools/charge/limits/rate: allows more: gone: 3 per minute for each session; this limit no longer applies",
+            "limit /tools/charge/limits/rate: allows more: gone: 3 per rolling minute for each session; this limit no longer applies",
             "tool charge: removed rule: denies calls where args.amount is more than 50000",
             "tool charge: new rule: denies calls where args.amount is more than 40000",
             "tool drop: denied by default → always denied",
             "tool drop: new rule: denies every call",
             "tool list: allowed → hidden",
             "limit /tools/charge/limits/new: new: 5 per day for each grant; counting starts at zero",
-            "limit /tools/charge/limits/rate: 3 per minute for each session → 3 per hour for each session; counting starts at zero",
+            "limit /tools/charge/limits/rate: 3 per rolling minute for each session → 3 per hour for each session; counting starts at zero",
             "limit /tools/charge/limits/spend: 1000000 of args.amount per day for each grant → 500000 of args.amount per day for each grant; what was used so far still counts",
         ]
     );
@@ -175,9 +175,9 @@ fn a_policy_that_moves_to_another_dialect_starts_its_counters_over() {
     assert_eq!(
         lines,
         [
-            "limit /tools/t/limits/_rate_minute: allows more: gone: 3 per minute for each grant; this limit no longer applies",
+            "limit /tools/t/limits/_rate_minute: allows more: gone: 3 per rolling minute for each grant; this limit no longer applies",
             "dialect: native → intercept",
-            "limit /tools/t/rules/0: 3 per minute for each grant → 3 per minute for each server; counting starts at zero",
+            "limit /tools/t/rules/0: 3 per rolling minute for each grant → 3 per minute for each server; counting starts at zero",
         ]
     );
 }

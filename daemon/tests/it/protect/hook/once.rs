@@ -217,9 +217,10 @@ fn a_claim_of_codex_lapses_when_its_entry_may_have_been_another_meanwhile() {
     let call = crm_call(&laptop, "list_customers");
     assert_eq!(call.before(), Verdict::Runs);
     call.send_to(&mut wrap, "list_customers");
-    let hidden = crm_call(&laptop, "echo");
+    let mut hidden = crm_call(&laptop, "echo");
     assert_eq!(hidden.before(), Verdict::Runs);
-    laptop.write(CODEX_CONFIG, &laptop.read(CODEX_CONFIG));
+    // This dates the files after the claim.
+    hidden.is_restarted = false;
     hidden.before().denial();
 }
 

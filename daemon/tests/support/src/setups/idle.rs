@@ -15,7 +15,7 @@ pub const MAX: usize = 5;
 const QUIET: Duration = Duration::from_secs(4);
 
 pub fn files(upstream: &Running, token: &Token, window: &str) -> String {
-    let limits = json!([{ "counter": "c", "window": window, "max": MAX, "scope": "grant" }]);
+    let limits = json!([{ "counter": "c", "window": window, "rolling": false, "max": MAX, "scope": "grant" }]);
     let policy =
         json!({ "version": "1", "default": "allow", "tools": { "echo": { "limits": limits } } });
     let sections = sections(&inline("p", &policy), &[("g", token, "p")]);
