@@ -478,7 +478,7 @@ fn a_cluster_of_old_rules_can_be_inspected_but_serves_only_once_its_last_voter_i
 #[test]
 fn a_node_of_old_rules_gets_neither_a_session_nor_grants_until_it_is_upgraded() {
     let mut net = Net::grown(1, 1 << 20);
-    for (nonce, rules_max) in [(1, RULES_MIN - 1), (2, RULES_MIN)] {
+    for (nonce, rules_max) in [(1, RULES_MIN - 1), (2, RULES_MIN), (3, RULES_MIN + 1)] {
         let hello = Request::Hello {
             nonce,
             secret_check: 1,
@@ -488,7 +488,8 @@ fn a_node_of_old_rules_gets_neither_a_session_nor_grants_until_it_is_upgraded() 
         for request in [hello, Request::Fresh { have }] {
             let is_refused =
                 net.request(1, 1, request) == Some(Response::Member(MemberRefusal::Rules));
-            assert_eq!(is_refused, rules_max < RULES_MIN);
+            // This cluster has left rules 9 behind.
+            assert_eq!(is_refused, rules_max <= RULES_MIN);
         }
         assert_eq!(net.status().members[0].rules_max, rules_max);
     }

@@ -48,7 +48,7 @@ pub(super) fn restored(
 
 fn restore(sent: &mut Value, stored: &Value) -> Result<(), &'static str> {
     match sent {
-        Value::String(url) if url.starts_with("http") && url.ends_with(QUERY) => {
+        Value::String(url) if url.starts_with("http") && url.contains(QUERY) => {
             // A query may hold a key, which no other host must get.
             let origin = |url: &str| url.split(['/', '?']).take(3).collect::<Vec<_>>().join("/");
             let stored = stored
@@ -57,10 +57,15 @@ fn restore(sent: &mut Value, stored: &Value) -> Result<(), &'static str> {
             let (_, query) = stored.and_then(|stored| stored.split_once('?')).ok_or(
                 "`?…` stands for the stored query of a URL, which is kept only for the same host: write the query in its place",
             )?;
-            *url = format!("{}?{query}", url.trim_end_matches(QUERY));
+            *url = url.replacen(QUERY, &format!("?{query}"), 1);
         }
         Value::String(text) if text.ends_with('…') && shown(stored) == **text => {
             *sent = stored.clone();
+        }
+        Value::String(url) if url.starts_with("http") && url.contains('…') => {
+            return Err(
+                "`…` stands for the stored query of a URL only right after the `?`, as in `?…&v=2`",
+            );
         }
         Value::Array(items) => {
             // An argument may have moved, so it takes the first unused one that was shown alike.
@@ -104,14 +109,15 @@ mod tests {
         let mut sent = shown(&stored);
         assert_eq!((restore(&mut sent, &stored), &sent), (Ok(()), &stored));
 
-        let mut moved = json!({ "url": "http://a/v2?…", "args": ["-v", "http://b?…"] });
+        let mut moved = json!({ "url": "http://a/v2?…&v=2", "args": ["-v", "http://b?…"] });
         restore(&mut moved, &stored).unwrap();
         assert_eq!(
             moved,
-            json!({ "url": "http://a/v2?k=1", "args": ["-v", "http://b?k=2"] })
+            json!({ "url": "http://a/v2?k=1&v=2", "args": ["-v", "http://b?k=2"] })
         );
         for mut elsewhere in [
             json!({ "url": "http://c/mcp?…" }),
+            json!({ "url": "http://a/mcp?v=2&…" }),
             json!({ "url": "http://a:81/mcp?…" }),
             json!({ "args": ["http://a/mcp?…"] }),
         ] {

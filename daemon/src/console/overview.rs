@@ -145,7 +145,7 @@ async fn show(visit: Visit) -> Reply {
     let seconds = figures.as_ref().map_or(3_600, |figures| {
         figures.points.len() as u64 * u64::from(figures.step_s)
     });
-    let about = html! { @if visit.api.is_alone() { "Over the last " } @else { "All nodes, over the last " } @if seconds >= 86_400 { "24 hours" } @else if seconds >= 3_600 { "hour" } @else if seconds < 120 { "minute" } @else { (seconds / 60) " minutes" } "."
+    let about = html! { @if visit.api.is_alone() { "Over the last " } @else { "All nodes, over the last " } @if seconds >= 86_400 { "24 hours" } @else if seconds >= 3_600 { "hour" } @else if seconds <= 60 { "minute" } @else if seconds < 120 { (seconds) " seconds" } @else { ((seconds + 30) / 60) " minutes" } "."
     @if !period.is_empty() { " Calls from before a node's last restart are only in Usage." } };
     let page = Page::new(Section::Overview, "Overview", body).about(about);
     Ok(page

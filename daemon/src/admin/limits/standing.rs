@@ -153,10 +153,39 @@ impl<'a> Charges<'a> {
                 charged.owners.insert(bound.scope_value, owner);
             }
         }
-        Self {
+        let mut charges = Self {
             secret,
             names,
             limits,
+        };
+        charges.name_former_owners(view, counters);
+        charges
+    }
+
+    /// A counter without a name is taken for a person's. So this names those of grants with tokens
+    /// that no longer have a limit which people still have.
+    fn name_former_owners(&mut self, view: &'a View, counters: &[Counter]) {
+        let is_doubtful = |(limit, key): &(Identity, CounterKey)| {
+            let is_personal = self
+                .limits
+                .get(limit)
+                .is_some_and(|charged| charged.is_personal);
+            is_personal && !self.names.contains_key(key)
+        };
+        let nameless = counters
+            .iter()
+            .filter(|counter| counter.scope_value.is_empty());
+        let (limits, keys): (HashSet<_>, HashSet<_>) =
+            nameless.map(hashes).filter(is_doubtful).unzip();
+        for limit in limits {
+            for grant in view.grants.values().filter(|grant| grant.who.is_none()) {
+                let binding = grant.servers.values().next();
+                let owner = binding.map_or(&*grant.id, |binding| binding.keys.owner(&grant.id));
+                let key = identity::counter_key(&self.secret, limit, owner, None);
+                if keys.contains(&key) {
+                    self.names.insert(key, &grant.id);
+                }
+            }
         }
     }
 

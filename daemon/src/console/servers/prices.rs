@@ -68,17 +68,23 @@ pub(super) fn card(visit: &Visit, name: &str, document: Option<&str>, tools: &To
     let server: Value = serde_json::from_str(document.unwrap_or_default()).unwrap_or_default();
     let prices = server["prices"].as_object().cloned().unwrap_or_default();
     let action = visit.url("servers/price");
+    let price_of = |entry: &Value| {
+        let price = entry.get("price").unwrap_or(entry);
+        price.as_f64().unwrap_or_default().to_string()
+    };
+    let amounts: Vec<_> = prices.values().take(LISTED_MAX).map(price_of).collect();
+    let decimals = ui::words::decimals_of(amounts.iter().map(String::as_str));
     let rows = html! { @for (tool, entry) in prices.iter().take(LISTED_MAX) {
         @let shown = PriceForm {
             name: name.to_owned(),
             tool: tool.clone(),
-            price: entry.get("price").unwrap_or(entry).as_f64().unwrap_or_default().to_string(),
+            price: price_of(entry),
             times: entry["times"].as_str().unwrap_or_default().to_owned(),
             remove: false,
         };
         tr {
             td.key { b { (ui::text(tool)) } }
-            td.key { (shown.price) @if !shown.times.is_empty() { " × " (ui::text(&shown.times)) } }
+            td.key { (ui::words::padded(&shown.price, decimals)) @if !shown.times.is_empty() { " × " (ui::text(&shown.times)) } }
             td.num { @if is_editable {
                 form.row.unbroken method="post" action=(action) data-in-place {
                     (visit.token()) (hidden("name", name)) (hidden("tool", tool))

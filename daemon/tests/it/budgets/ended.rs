@@ -169,6 +169,31 @@ fn the_full_counters_of_revoked_grants_hide_no_alarm_and_raise_none() {
 }
 
 #[test]
+fn the_counter_of_a_grant_that_has_left_a_policy_is_not_taken_for_a_persons() {
+    let _simulation = Simulation::beside_processes();
+    let server = upstream();
+    let issuer = issuer::Issuer::start();
+    let servers = json!({ "s": { "url": server.url() } });
+    let gate = Gate::start(&format!("servers: {servers}\nauth: {}\n", issuer.auth()));
+    put_policy(
+        &gate,
+        "p",
+        &json!([{ "counter": "c", "window": "month", "max": 1 }]),
+    );
+    put_policy(&gate, "q", &json!([]));
+    operator(&gate).done("grant create --id team --who everyone --server s=p");
+    let token = operator(&gate).token("grant create --id agent --server s=p");
+    assert_eq!(call(&gate, &token).denial(), None);
+    operator(&gate).done("grant set agent --server s=q");
+
+    let found = counters(&restart_later(gate), None);
+    let states = found
+        .iter()
+        .map(|counter| (&*counter.scope_value, counter.has_ended()));
+    assert_eq!(states.collect::<Vec<_>>(), [("agent", true)]);
+}
+
+#[test]
 fn the_counter_of_a_value_ends_with_its_grant_although_the_id_is_used_again() {
     let server = upstream();
     let gate = start(&server);

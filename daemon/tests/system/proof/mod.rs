@@ -22,7 +22,7 @@ use test_server::{Options, Running, Upstream};
 /// A policy with one limit on `echo` in windows of this length.
 pub fn limited(max: u64, window: &str) -> Value {
     json!({ "version": "1", "default": "allow", "tools": { "echo": {
-        "limits": [{ "counter": "calls", "window": window, "max": max, "scope": "grant" }] } } })
+        "limits": [{ "counter": "calls", "window": window, "rolling": false, "max": max, "scope": "grant" }] } } })
 }
 
 /// A recording server in the hub.

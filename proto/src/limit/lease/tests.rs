@@ -164,6 +164,7 @@ impl Node {
             session: SESSION,
             window: 100,
             units,
+            carried: 0,
             start_ns: 0,
             end_ns: at(9_000).boot_ns,
         };

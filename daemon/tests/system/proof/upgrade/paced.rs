@@ -55,11 +55,14 @@ fn no_limit_is_exceeded_no_call_within_its_limit_is_denied_and_mixed_voters_agre
     let upstream = record(&net);
     let sets = [("paced", 40), ("eager", 2), ("rolling", 2)];
     let sets = sets.map(|(name, count)| (name, grants(name, count)));
-    let fixed = limited(MAX, "10s");
-    let mut rolling = fixed.clone();
+    let mut rolling = limited(MAX, "10s");
+    // This limit is fixed for the last release, and rolls for this one.
+    let mut usual = rolling.clone();
+    let limit = usual["tools"]["echo"]["limits"][0].as_object_mut();
+    limit.unwrap().remove("rolling");
     rolling["tools"]["echo"]["limits"][0]["rolling"] = true.into();
     // Each set of grants has the policy of its name.
-    let policies = [("paced", &fixed), ("eager", &fixed), ("rolling", &rolling)];
+    let policies = [("paced", &usual), ("eager", &usual), ("rolling", &rolling)];
     let bound = sets.iter().flat_map(|(name, set)| {
         let set = set.iter();
         set.map(|(id, token)| (id.clone(), token.clone(), (*name).to_owned()))
@@ -112,7 +115,7 @@ fn no_limit_is_exceeded_no_call_within_its_limit_is_denied_and_mixed_voters_agre
     });
     step("old-client", &|fleet| {
         replace(fleet, last_old_voter(fleet), tollgate_binary());
-        // The new rules begin after the last voter, and hold for this whole window.
+        // The old lease client holds the new rules back.
         next_window(WINDOW_MS);
         let before = forwarded(fleet, LEASE_CLIENT);
         eventually("the old lease client is given quota", || {
@@ -120,8 +123,15 @@ fn no_limit_is_exceeded_no_call_within_its_limit_is_denied_and_mixed_voters_agre
         });
     });
     step("new", &|fleet| {
-        replace(fleet, LEASE_CLIENT, tollgate_binary())
+        replace(fleet, LEASE_CLIENT, tollgate_binary());
+        let has_new_rules = || {
+            let status = fleet.nodes[0].tollgate(&["cluster", "status", "--json"]);
+            serde_json::from_str::<Value>(&status).unwrap()["led"]["rules_version"] == 10
+        };
+        let mut windows = (0..5).map(|_| next_window(WINDOW_MS));
+        assert!(windows.any(|_| has_new_rules()));
     });
+    step("rolling", &|_| {});
 
     let (_dir, audits) = fleet.end();
     let [paced, eager, rolling] = &tallies;

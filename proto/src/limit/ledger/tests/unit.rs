@@ -713,17 +713,17 @@ fn the_nodes_of_a_rolling_limit_get_equal_parts_of_what_the_carry_leaves() {
 }
 
 #[test]
-fn after_a_recovery_a_rolling_limit_leases_nothing_in_the_next_window_either() {
+fn after_a_recovery_a_rolling_limit_leases_nothing_in_the_next_window_either_and_then_half() {
     let (mut ledger, _) = rolling();
     ledger.recover_used_up(START_MS + 7_000);
     let session = ledger.open_session(node(0), 2, 0, 8).unwrap();
-    let are_granted = [8_000, 19_000, 20_000].map(|ms| {
+    let are_granted = [(8_000, 1), (19_000, 1), (20_000, 16), (20_000, 15)].map(|(ms, units)| {
         ledger.advance(START_MS + ms);
-        order(&mut ledger, session, request(0, 30, 30), 0)
+        order(&mut ledger, session, request(0, units, units), 0)
             .verdict
             .is_ok()
     });
-    assert_eq!(are_granted, [false, false, true]);
+    assert_eq!(are_granted, [false, false, false, true]);
 }
 
 #[test]
