@@ -41,13 +41,14 @@ class Voters:
         return path
 
     def _members(self):
-        shown = json.loads(self._do(["cluster", "status", "--json", "-c", self.first]))
+        # The command exits with 1 while a voter is starting, and still prints the members.
+        shown = json.loads(self._do(["cluster", "status", "--json", "-c", self.first], may_fail=True) or "{}")
         members = (shown.get("led") or {}).get("members", [])
         return sum(not member["learner"] for member in members)
 
-    def _do(self, words):
+    def _do(self, words, may_fail=False):
         done = subprocess.run([str(word) for word in [self.binary, *words]], capture_output=True, text=True, check=False)
-        if done.returncode:
+        if done.returncode and not may_fail:
             raise Failed(f"tollgate {' '.join(str(word) for word in words[:2])}: {done.stderr.strip()}")
         return done.stdout
 
