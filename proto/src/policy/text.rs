@@ -207,7 +207,9 @@ pub(crate) fn per(window: &str) -> String {
 pub(crate) fn counted_for(limit: &super::ir::Limit) -> String {
     let scope = match limit.scope {
         Scope::All => "for all callers together".to_owned(),
-        scope => format!("for each {}", scope.as_str()),
+        scope @ (Scope::Session | Scope::Grant | Scope::Server | Scope::Caller) => {
+            format!("for each {}", scope.as_str())
+        }
     };
     let most = limit.keys_max;
     match &limit.key {

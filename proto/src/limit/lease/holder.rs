@@ -432,7 +432,7 @@ impl Holder {
     }
 
     /// The state to keep for a holder that is not used, or `None` while it has something to do. Keep
-    /// it until the ledger has passed [`Window::remembered_until_ms`](crate::limit::Window::remembered_until_ms):
+    /// it until the ledger has passed [`crate::limit::Window::remembered_until_ms`]:
     /// if it were forgotten earlier, its units could be spent twice.
     pub fn idle_state(&self, bucket: &Bucket, now: Now) -> Option<IdleState> {
         let totals = &self.totals;

@@ -43,7 +43,7 @@ impl Policy {
     }
 
     /// The fixed forms of the limits that roll by default. Nodes of rules 9 count only these, so
-    /// the others count them too for as long as [`Usage::is_upgrading`](crate::policy::Usage::is_upgrading).
+    /// the others count them too for as long as [`crate::policy::Usage::is_upgrading`].
     pub fn limits_for_upgrade(&self) -> Vec<&Arc<Limit>> {
         let mut limits: Vec<_> = self
             .rules()
