@@ -109,8 +109,13 @@ impl World {
     fn start(&mut self, node: usize) -> Node {
         self.serial += 1;
         let id = NodeId(node as u64 + 1);
-        let session = self.ledger.open_session(id, self.serial, 0, 10).unwrap();
-        self.ledger.define(session, 1, &[LIMIT], true).unwrap();
+        let session = self
+            .ledger
+            .open_session(id, self.serial, 0, 10)
+            .expect("the nonce is new");
+        self.ledger
+            .define(session, 1, &[LIMIT], true)
+            .expect("the limit is valid");
         let mut allowances = Allowances::default();
         #[cfg(feature = "faults")]
         allowances.set_faults(self.faults);
@@ -205,7 +210,10 @@ impl World {
     }
 
     fn recall(&mut self, key: CounterKey) {
-        let (window, holders) = self.ledger.holders(LIMIT.identity, key).unwrap();
+        let (window, holders) = self
+            .ledger
+            .holders(LIMIT.identity, key)
+            .expect("the limit is defined");
         for asked in holders {
             let node = asked.node.0 as usize - 1;
             let recall: Response = Box::new(move |node, now| {
@@ -268,7 +276,7 @@ impl World {
         let (holder, bucket) = &mut self.nodes[node].counters[key];
         if holder.refund_unsent(bucket, ticket, now) == Settled::Refunded {
             let place = self.admitted[key].iter().position(|ms| *ms == charged_ms);
-            self.admitted[key].remove(place.unwrap());
+            self.admitted[key].remove(place.expect("the call was admitted"));
         }
     }
 
