@@ -25,6 +25,7 @@ mod snapshot;
 mod streams;
 #[cfg(test)]
 mod tests;
+mod timers;
 
 pub(crate) use endpoint::{Close, client_endpoint, close, join_config, preamble};
 pub use event::{Event, SnapshotFile};

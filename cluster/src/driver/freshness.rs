@@ -18,6 +18,8 @@ pub(crate) struct FreshnessPoller {
     pause_ns: u64,
     /// When to poll next; [`u64::MAX`] while a request is outstanding.
     due_ns: u64,
+    /// How much earlier the poll leaves if the node is awake anyway, as a voter is for a heartbeat.
+    slack_ns: u64,
     /// Somebody waits for the response to a request that has not been sent yet.
     is_awaited: bool,
     /// The newest version that the leader announced.
@@ -33,6 +35,7 @@ impl FreshnessPoller {
         Self {
             pause_ns: u64::try_from(pause.as_nanos()).unwrap_or(u64::MAX),
             due_ns: now.boot_ns,
+            slack_ns: 0,
             is_awaited: false,
             latest_version: 0,
             reading: Control::default(),
@@ -62,12 +65,13 @@ impl FreshnessPoller {
     }
 
     pub(crate) fn is_due(&self, now: Now) -> bool {
-        self.due_ns <= now.boot_ns
+        self.due_ns.saturating_sub(self.slack_ns) <= now.boot_ns
     }
 
     /// The request to send, and its deadline.
     pub(crate) fn next_request(&mut self, now: Now) -> (Request, u64) {
         self.due_ns = u64::MAX;
+        self.slack_ns = 0;
         self.is_awaited = false;
         let deadline_ns = now.boot_ns.saturating_add(REQUEST_TIMEOUT_NS);
         let have = self.reading.position();
@@ -132,6 +136,9 @@ impl FreshnessPoller {
             });
             if self.latest_version > version || self.is_awaited {
                 self.due_ns = now.boot_ns;
+            } else {
+                self.slack_ns = self.pause_ns / 8;
+                self.due_ns = self.due_ns.saturating_add(self.slack_ns / 2);
             }
         }
         Some(members_version)

@@ -1,5 +1,6 @@
 //! The QUIC endpoint and its configuration.
 
+use super::timers::QuietRuntime;
 use crate::{
     codec::{Class, VERSION},
     tls::{self, Alpn, Credentials, TlsError},
@@ -7,8 +8,8 @@ use crate::{
 use aws_lc_rs::hmac;
 use quinn::crypto::rustls::QuicClientConfig;
 use quinn::{
-    AckFrequencyConfig, ClientConfig, Endpoint, EndpointConfig, ServerConfig, TokioRuntime,
-    TransportConfig, VarInt,
+    AckFrequencyConfig, ClientConfig, Endpoint, EndpointConfig, ServerConfig, TransportConfig,
+    VarInt,
 };
 use quinn_proto::HashedConnectionIdGenerator;
 use std::{
@@ -168,7 +169,7 @@ pub(super) fn open(credentials: &Credentials, socket: Option<UdpSocket>) -> io::
                 stable_endpoint_config(credentials),
                 Some(config),
                 socket,
-                Arc::new(TokioRuntime),
+                Arc::new(QuietRuntime),
             )?
         }
     };
@@ -204,6 +205,6 @@ pub(crate) fn client_endpoint() -> io::Result<Endpoint> {
         EndpointConfig::default(),
         None,
         socket,
-        Arc::new(TokioRuntime),
+        Arc::new(QuietRuntime),
     )
 }

@@ -1,6 +1,9 @@
 //! Metrics of the cluster, updated now and then, so that no request does it.
 
-use crate::metrics::{LedFigures, Ledger, LedgerFigures, MemberFigures, VoterFigures};
+use crate::{
+    clock,
+    metrics::{LedFigures, Ledger, LedgerFigures, MemberFigures, VoterFigures},
+};
 use cluster::{
     handle::{Handle, KnownMember, LocalStatus},
     transport::Stats,
@@ -14,10 +17,7 @@ const STATUS_WAIT: Duration = Duration::from_secs(1);
 
 /// Keeps the metrics up to date for as long as the node runs.
 pub(super) async fn observe(handle: Handle, ledger: &Ledger) {
-    let mut ticks = tokio::time::interval(EVERY);
-    ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
-        ticks.tick().await;
         let mut figures = figures(&handle.local(), handle.connections());
         figures.members = members(&handle.members().await);
         if figures.voter.as_ref().is_some_and(|voter| voter.leads) {
@@ -28,6 +28,7 @@ pub(super) async fn observe(handle: Handle, ledger: &Ledger) {
             });
         }
         ledger.show(&figures);
+        clock::beat(EVERY).await;
     }
 }
 

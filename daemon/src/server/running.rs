@@ -3,10 +3,7 @@
 use super::{EndCause, Gateway, SWEEP, Signal, Tasks, allocator, signals::Signals};
 use crate::{clock, control::ViewRequest};
 use anyhow::Context as _;
-use tokio::{
-    sync::{mpsc, oneshot, watch},
-    time::MissedTickBehavior,
-};
+use tokio::sync::{mpsc, oneshot, watch};
 
 impl Gateway {
     pub(super) async fn run(
@@ -16,8 +13,6 @@ impl Gateway {
         signals: &mut Signals,
         mut stop: watch::Receiver<bool>,
     ) -> anyhow::Result<EndCause> {
-        let mut sweep = tokio::time::interval(SWEEP);
-        sweep.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut failed = self.handle.failed();
         loop {
             tokio::select! {
@@ -30,7 +25,7 @@ impl Gateway {
                     Signal::Interrupt => return Ok(EndCause::Interrupted),
                     Signal::Hangup => self.reload(view_requests),
                 },
-                _ = sweep.tick() => self.sweep(),
+                () = clock::beat(SWEEP) => self.sweep(),
                 Some(ended) = async { Some(tasks.admin.as_mut()?.await) } => {
                     tasks.admin = None;
                     ended.context("the admin plane ended")??;

@@ -1,6 +1,6 @@
 //! Logs what the lists of the servers show to be wrong in the view, each warning once.
 
-use crate::{admin, gateway::SharedState};
+use crate::{admin, clock, gateway::SharedState};
 use std::{sync::Arc, time::Duration};
 
 /// Looks again after every pause. The work grows with the servers' lists, so it stays off the thread that activates views.
@@ -10,7 +10,7 @@ pub(super) async fn log(shared: Arc<SharedState>, pause: Duration) {
         let shared = shared.clone();
         let updated = tokio::task::spawn_blocking(move || warned.updated(&shared));
         warned = updated.await.unwrap_or_default();
-        tokio::time::sleep(pause).await;
+        clock::beat(pause).await;
     }
 }
 

@@ -81,7 +81,7 @@ impl BudgetWatch {
         // The view whose budgets were noted last, and until when those notes last.
         let mut noted = (0, 0);
         loop {
-            tokio::time::sleep(LOOK_PAUSE).await;
+            clock::beat(LOOK_PAUSE).await;
             let Some(view) = views.load() else { continue };
             let now_ms = cluster.ledger_ms(clock::now());
             if peers.are_possible() && (noted.0 != view.revision || noted.1 <= now_ms) {

@@ -36,8 +36,9 @@ const DUE_MAX: usize = 4_096;
 pub(super) const IN_FLIGHT_CHECK_NS: u64 = 10_000_000_000;
 /// Pause before a failed definition of limits for a new session is repeated.
 const DEFINE_PAUSE: Duration = Duration::from_millis(250);
-/// Longest sleep. Bounds the delay when a jump of the clock makes a timer late.
-const SLEEP_MAX: Duration = Duration::from_millis(500);
+/// A sleep ends at the next multiple of this, when the thread wakes for its other periodic work.
+/// That bounds the delay when a jump of the clock makes a timer late.
+const BEAT_NS: u64 = 1_000_000_000;
 /// Most idle counters that one sweep checks.
 const SWEPT_MAX: usize = 65_536;
 
@@ -49,7 +50,8 @@ impl LimiterState {
         loop {
             let now = (self.clock)();
             let due_ns = self.timers.next_ns().unwrap_or(u64::MAX);
-            let pause = Duration::from_nanos(due_ns.saturating_sub(now.boot_ns)).min(SLEEP_MAX);
+            let due_ns = due_ns.min((now.boot_ns + 1).next_multiple_of(BEAT_NS));
+            let pause = Duration::from_nanos(due_ns.saturating_sub(now.boot_ns));
             tokio::select! {
                 () = sleep(pause) => {}
                 () = self.timers.woken.notified() => {}

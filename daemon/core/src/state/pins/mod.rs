@@ -367,7 +367,7 @@ impl Pins {
     /// Follows what other nodes record and operators accept, until it is dropped.
     pub async fn follow(self: Arc<Self>, views: Arc<ActiveView>, metrics: Arc<Metrics>) {
         loop {
-            sleep(POLL).await;
+            clock::beat(POLL).await;
             let (Some(view), Ok(heads)) = (views.load(), self.store.heads().await) else {
                 continue;
             };
