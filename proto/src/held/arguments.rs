@@ -208,7 +208,7 @@ pub fn spelled_out(text: &str) -> String {
 
 /// An approver is also shown spaces other than the plain one.
 fn is_invisible(c: char) -> bool {
-    !matches!(c, ' ' | '\n' | '\t') && (c.is_whitespace() || printable::is_invisible(c))
+    !matches!(c, ' '..='~' | '\n' | '\t') && (c.is_whitespace() || printable::is_invisible(c))
 }
 
 #[cfg(test)]

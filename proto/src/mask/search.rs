@@ -10,6 +10,7 @@
 
 mod fields;
 mod json;
+mod listed;
 mod named;
 mod repeated;
 
@@ -28,6 +29,7 @@ use super::{
     tables,
     wide::Narrowed,
 };
+use listed::ListedFields;
 use repeated::RepeatedValues;
 use serde::de::IgnoredAny;
 use std::{borrow::Cow, ops::Range, sync::Arc};
@@ -71,6 +73,7 @@ pub(super) struct Search<'m> {
     /// The name of the field whose value is being searched, if any mask excepts fields.
     field_name: Vec<u8>,
     has_fields: bool,
+    listed: ListedFields<'m>,
     /// `fields` reaches lines and tables too. It does not in arguments, where it may deny a call.
     reads_files: bool,
     has_patterns: bool,
@@ -141,6 +144,7 @@ impl<'m> Search<'m> {
             field_name: Vec::new(),
             kinds: DataKinds::of(masks.iter().flat_map(|mask| &mask.find)),
             has_fields: masks.iter().any(|mask| !mask.fields.is_empty()),
+            listed: ListedFields::of(masks),
             reads_files: (masks.iter())
                 .any(|mask| !mask.fields.is_empty() && mask.side == MaskSide::Result),
             is_in_position: false,

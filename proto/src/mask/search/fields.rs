@@ -2,19 +2,15 @@
 //! prose quotes them, and in results the lines of files and the columns of tables.
 
 use super::{Search, decoded};
-use crate::{
-    mask::{
-        escapes::{closing_quote, run_end, run_start},
-        lines::{
-            announces_block, begins_line, indented_block, is_in_name, line_end, name_start,
-            paired_value,
-        },
-        rule::Mask,
-        tables,
+use crate::mask::{
+    escapes::{closing_quote, run_end, run_start},
+    lines::{
+        announces_block, begins_line, indented_block, is_in_name, line_end, name_start,
+        paired_value,
     },
-    names::fold,
+    tables,
 };
-use std::{ops::Range, sync::Arc};
+use std::ops::Range;
 
 /// Longest key of a member that is recognised in prose, bytes.
 const KEY_BYTES_MAX: usize = 128;
@@ -22,7 +18,10 @@ const KEY_BYTES_MAX: usize = 128;
 impl Search<'_> {
     /// Notes the value at `at` if a mask names its key. Returns the end of a value that needs no further search.
     pub(super) fn field(&mut self, text: &[u8], key: &[u8], at: usize, level: u8) -> Option<usize> {
-        let key = listed(self.masks, key).filter(|_| self.field_bytes_left > 0)?;
+        let key = self
+            .listed
+            .find(key)
+            .filter(|_| self.field_bytes_left > 0)?;
         let end = value_end(text, at);
         let (range, quote_level) = match text.get(at)? {
             quote @ (b'"' | b'\'') => (at + 1..closing_quote(text, at + 1, *quote), None),
@@ -68,18 +67,20 @@ impl Search<'_> {
             }
         }
         if self.reads_files {
-            let masks = self.masks;
-            let is_listed = |heading: &[u8]| listed(masks, heading).is_some();
+            let listed = self.listed;
+            let is_listed = |heading: &[u8]| listed.find(heading).is_some();
             tables::cells_in_lines(text, is_listed, |heading, cell| {
-                listed(masks, heading).map(|key| self.note_field(text, &key, cell, None));
+                listed
+                    .find(heading)
+                    .map(|key| self.note_field(text, &key, cell, None));
             });
         }
     }
 
     /// Finds the cells of rows that are lists, in valid JSON.
     pub(super) fn fields_in_lists(&mut self, json: &[u8], level: u8) {
-        let masks = self.masks;
-        let is_listed = |heading: &[u8]| listed(masks, &decoded(heading)).is_some();
+        let listed = self.listed;
+        let is_listed = |heading: &[u8]| listed.find(&decoded(heading)).is_some();
         tables::cells_in_lists(json, is_listed, |heading, cell| {
             self.field(json, &decoded(heading), cell.start, level);
         });
@@ -119,11 +120,13 @@ impl Search<'_> {
         });
         let last_part = text[name.clone()].rsplit(|byte| *byte == b'.').next()?;
         let words = label_start(text, name.end)..name.end;
-        let (name, key) = match listed(self.masks, &text[name.clone()])
-            .or_else(|| listed(self.masks, last_part))
+        let (name, key) = match self
+            .listed
+            .find(&text[name.clone()])
+            .or_else(|| self.listed.find(last_part))
         {
             Some(key) => (name, key),
-            None => (words.clone(), listed(self.masks, &text[words])?),
+            None => (words.clone(), self.listed.find(&text[words])?),
         };
         let range = value_in_line(text, &name, from)?;
         let end = range.end;
@@ -137,25 +140,6 @@ fn label_start(text: &[u8], end: usize) -> usize {
         byte.is_ascii_alphabetic() || byte == b' '
     });
     run_end(&text[..end], start, |byte| byte == b' ')
-}
-
-/// The folded name, if a mask lists it. A heading may be bold, and have spaces where a key has `_`.
-fn listed(masks: &[Arc<Mask>], name: &[u8]) -> Option<String> {
-    let name = name
-        .strip_suffix(b"**")
-        .map_or(name, |name| name.strip_prefix(b"**").unwrap_or(name));
-    if name.is_empty() || masks.iter().all(|mask| mask.fields.is_empty()) {
-        return None;
-    }
-    let key = fold(name);
-    let key = String::from_utf8_lossy(&key);
-    let is_listed = |key: &str| masks.iter().any(|mask| mask.has_field(key));
-    if is_listed(&key) {
-        return Some(key.into_owned());
-    }
-    key.contains(' ')
-        .then(|| key.replace(' ', ""))
-        .filter(|key| is_listed(key))
 }
 
 /// The name behind the sign and the beginning of its value, in `name: DB_PASSWORD, value: …`.
