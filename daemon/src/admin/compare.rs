@@ -63,10 +63,11 @@ pub(super) async fn compare(
         }
         let grants = view.as_deref().map(|view| grants_with(view, &name));
         let grants = grants.unwrap_or_default();
-        let approvers = match (&view, &new) {
-            (Some(view), Some((_, new))) => view.unknown_approvers_of(&name, new.approvers()),
-            _ => BTreeSet::new(),
-        };
+        let mut warnings = BTreeSet::new();
+        if let (Some(view), Some((_, new))) = (&view, &new) {
+            warnings.extend(view.unknown_approvers_of(&name, new.approvers()));
+            warnings.extend(view.unknown_outsiders(&name, new));
+        }
         let [old_revision, new_revision] =
             [old, new].map(|read| Some(read?.1.revision.to_string()));
         Compared {
@@ -80,7 +81,7 @@ pub(super) async fn compare(
                 .map(ToString::to_string)
                 .collect(),
             grants_total: grants.len(),
-            remarks: Vec::from_iter(approvers.iter().map(|why| format!("warning: {why}"))),
+            remarks: Vec::from_iter(warnings.iter().map(|why| format!("warning: {why}"))),
         }
     };
     spawn_blocking(work).await.unwrap_or_default()

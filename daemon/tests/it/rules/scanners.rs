@@ -2,12 +2,15 @@
 
 use serde_json::{Value, json};
 use std::{
+    hash::{BuildHasher, BuildHasherDefault, DefaultHasher},
     io::{BufReader, Write},
     net::TcpStream,
     sync::{Arc, Mutex},
+    time::Duration,
 };
 use support::{
     approver::Approver,
+    calls::Open,
     played::{Asked, Played, played},
     scripted::{Scripted, reply},
     setups::rules::{card, code, config, done, policy},
@@ -37,7 +40,17 @@ impl Guard {
             };
             let all = texts.to_string();
             noted.lock().unwrap().push(all.clone());
-            let is_down = (noted.lock().unwrap().iter()).any(|text| text.contains("go down"));
+            let was_told = |order| {
+                noted
+                    .lock()
+                    .unwrap()
+                    .iter()
+                    .any(|text| text.contains(order))
+            };
+            // The hasher has fixed keys, so each run fails on the same two questions of five.
+            let number = noted.lock().unwrap().len();
+            let chance = BuildHasherDefault::<DefaultHasher>::new().hash_one(number) % 5;
+            let is_down = was_told("go down") || was_told("be flaky") && chance < 2;
             // Like a real recogniser of names, it may take two neighbours for one name.
             let new = all.replace(r"Bo\n\n¶\n\nAnn Lee", "<PERSON>");
             let new: Value = serde_json::from_str(&new.replace(NAME, "<PERSON>")).unwrap();
@@ -428,6 +441,7 @@ fn the_result_of_a_task_is_scanned_and_a_list_is_not() {
 
 #[test]
 fn each_event_gets_its_own_verdict_and_a_failing_scanner_loses_none() {
+    let _simulation = Simulation::start();
     let names = json!({ "mail": { "scan": [{ "with": "nemo" }] } });
     let scanned = Scanned::start(json!({ "events": { "default": "allow", "names": names } }));
     // Like a stream's id, the time makes the same event look different in each request.
@@ -455,7 +469,9 @@ fn each_event_gets_its_own_verdict_and_a_failing_scanner_loses_none() {
             assert!(error.contains("ask for them again"), "{failed}");
         }
     };
-    assert_fails(&["please fail", "all is well"], 4);
+    // However often a scanner fails within a minute, it may only be overloaded.
+    assert_fails(&["please fail", "all is well"], 6);
+    pause(Duration::from_mins(1));
     let odd = poll(&["please fail", "all is well"]).to_string();
     assert!(
         !odd.contains("please fail") && odd.contains("all is well"),
@@ -463,6 +479,48 @@ fn each_event_gets_its_own_verdict_and_a_failing_scanner_loses_none() {
     );
     assert_fails(&["over quota"], 6);
     assert_fails(&["go down"], 6);
+}
+
+#[test]
+fn a_scanner_that_fails_at_random_costs_no_event() {
+    let names = json!({ "mail": { "scan": [{ "with": "nemo" }] } });
+    let scanned = Scanned::start(json!({ "events": { "default": "allow", "names": names } }));
+    for number in 0..120 {
+        let text = format!("be flaky, says mail {number}");
+        let params = json!({ "name": "mail", "arguments": { "texts": [text] } });
+        let polls = (0..100).map(|_| scanned.client.legacy("events/poll", params.clone()));
+        let mut replies = polls.map(|reply| reply.message());
+        let polled = replies.find(|reply| reply["error"].is_null()).unwrap();
+        assert_eq!(polled["result"]["events"][0]["data"]["text"], text);
+    }
+}
+
+#[test]
+fn a_call_whose_client_leaves_during_the_scan_is_not_recorded_as_allowed() {
+    let scan = json!([{ "with": "nemo", "in": "args" }]);
+    let scanned = Scanned::start(json!({ "tools": { "send": { "scan": scan } } }));
+    let call = Open::call(&scanned.client, "send", json!({ "text": "be silent" }));
+    eventually("the scan", || scanned.guard.has_read("be silent"));
+    drop(call);
+    let line = &scanned.gate.audit(1, |line| line["tool"] == "send")[0];
+    assert_eq!(
+        [&line["decision"], &line["code"], &line["end"]],
+        ["deny", "undecided", "cancelled"]
+    );
+}
+
+#[test]
+fn storing_a_policy_warns_of_a_scanner_or_a_decider_that_the_configuration_lacks() {
+    let scanned = Scanned::start(json!({}));
+    let rules = json!({ "scan": [{ "with": "nemo" }, { "with": "nmeo" }], "authorize": ["opa"] });
+    let file = scanned.gate.dir.path().join("unused.json");
+    std::fs::write(&file, policy(json!({ "all_tools": rules })).to_string()).unwrap();
+    let put = ["policy", "put", "unused", file.to_str().unwrap()];
+    let said = told(&ask(&scanned.gate, &put));
+    for expected in ["`scan` names nmeo", "`authorize` names opa"] {
+        assert_eq!(said.matches(expected).count(), 1, "{said}");
+    }
+    assert!(!said.contains("names nemo"), "{said}");
 }
 
 #[test]

@@ -290,6 +290,27 @@ impl View {
         sentences
     }
 
+    /// A sentence for each decider and scanner of a policy that the configuration lacks.
+    pub fn unknown_outsiders(&self, policy_name: &str, policy: &Policy) -> Vec<String> {
+        let deciders = policy.uses.deciders.iter();
+        let deciders = deciders.filter(|name| !self.deciders.contains_key(*name));
+        let deciders = deciders.map(|name| {
+            format!(
+                "policy {policy_name}: `authorize` names {name}, which is not among `deciders`, \
+                 so its calls are denied"
+            )
+        });
+        let scanners = policy.uses.scanners.iter();
+        let scanners = scanners.filter(|name| !self.scanners.contains_key(*name));
+        let scanners = scanners.map(|name| {
+            format!(
+                "policy {policy_name}: `scan` names {name}, which is not among `scanners`, so its \
+                 calls are denied or their results withheld"
+            )
+        });
+        deciders.chain(scanners).collect()
+    }
+
     /// Sentences about rules that can never do their work: with a decider that is not configured, a mark that nothing sets,
     /// a claim of a caller who has none, or a tool under the name of its override.
     pub fn idle_rules(&self) -> BTreeSet<String> {
@@ -305,23 +326,7 @@ impl View {
             if !policy.uses.deciders.is_empty() && policy.check_method("tools/list").is_err() {
                 sentences.insert(format!("policy {}: it denies tools/list, so the types of arguments may not be checked before its deciders are asked", policy.name));
             }
-            for name in policy
-                .uses
-                .deciders
-                .iter()
-                .filter(|name| !self.deciders.contains_key(*name))
-            {
-                sentences.insert(format!("policy {}: `authorize` names {name}, which is not among `deciders`, so its calls are denied", policy.name));
-            }
-            for name in &policy.uses.scanners {
-                if !self.scanners.contains_key(name) {
-                    sentences.insert(format!(
-                        "policy {}: `scan` names {name}, which is not among `scanners`, so its \
-                         calls are denied or their results withheld",
-                        policy.name
-                    ));
-                }
-            }
+            sentences.extend(self.unknown_outsiders(&policy.name, policy));
         }
         if used().all(|policy| policy.uses.marks_read.is_empty()) {
             return sentences;

@@ -26,10 +26,14 @@ use std::{
     rc::Rc,
     sync::Arc,
     task::{Context, Poll, ready},
-    time::Instant,
+    time::{Duration, Instant},
 };
 
 const UNSCANNABLE: &str = "a scanner has failed on its text again and again";
+/// A failed scan of an event is repeated within its request, because a client backs off for ever
+/// longer. These bound the tries, and the time after which no further one begins.
+const TRIES_MAX: usize = 5;
+const TRYING_MAX: Duration = Duration::from_secs(2);
 
 /// A piece of a reply that scanners are reading.
 pub struct PendingScan {
@@ -192,29 +196,36 @@ impl ScannedReply {
         // The event's other members may change with each request, as the id of a stream does.
         let content = ["eventId", "data"].map(|key| Some(Value::new(event).get(key)?.raw()));
         let key = (content, &scanners);
-        let standing = failures.standing(key);
-        if standing.is_unscannable() {
-            return Some(self.withhold(event, UNSCANNABLE));
+        let began = clock::instant();
+        for _ in 0..TRIES_MAX {
+            let standing = failures.standing(key);
+            if standing.is_unscannable() {
+                return Some(self.withhold(event, UNSCANNABLE));
+            }
+            if clock::since(began) > TRYING_MAX {
+                break;
+            }
+            // The question comes before the event, which may keep the scanner busy for long.
+            if standing.is_suspect() {
+                let harmless = json!({ "data": HARMLESS }).to_string();
+                let probed = self.read(harmless.as_bytes(), TextSource::Event, scans, false);
+                probed.await?.ok()?;
+            }
+            let passed = match self.read(event, TextSource::Event, scans, false).await? {
+                Ok(rewritten) => rewritten.map_or_else(|| event.to_vec(), Vec::from),
+                Err(refusal) => match refusal.cause {
+                    RefusalCause::Text => self.withhold(event, &refusal.why),
+                    RefusalCause::Unknown => {
+                        failures.count(key, standing, clock::instant());
+                        continue;
+                    }
+                    RefusalCause::Outage => return None,
+                },
+            };
+            failures.clear(key);
+            return Some(passed);
         }
-        // The question comes before the event, which may keep the scanner busy for long.
-        if standing.is_suspect() {
-            let harmless = json!({ "data": HARMLESS }).to_string();
-            let probed = self.read(harmless.as_bytes(), TextSource::Event, scans, false);
-            probed.await?.ok()?;
-        }
-        let passed = match self.read(event, TextSource::Event, scans, false).await? {
-            Ok(rewritten) => rewritten.map_or_else(|| event.to_vec(), Vec::from),
-            Err(refusal) => match refusal.cause {
-                RefusalCause::Text => self.withhold(event, &refusal.why),
-                RefusalCause::Unknown => {
-                    failures.count(key, standing);
-                    return None;
-                }
-                RefusalCause::Outage => return None,
-            },
-        };
-        failures.clear(key);
-        Some(passed)
+        None
     }
 
     fn withhold(&mut self, event: &[u8], why: &str) -> Vec<u8> {

@@ -53,6 +53,8 @@ pub struct Recorder {
     relayed_ns: Option<u64>,
     left_ns: Option<u64>,
     forwarded: bool,
+    /// The decision waits for a fact, such as a scanner's verdict.
+    pub is_undecided: bool,
     /// Its client will ask for the rest of the reply, with the response.
     pub is_resumable: bool,
     reservation: Option<Reservation>,
@@ -143,6 +145,7 @@ impl Recorder {
             relayed_ns: None,
             left_ns: None,
             forwarded: false,
+            is_undecided: false,
             is_resumable: false,
             reservation: None,
             reserved_cost: 0,

@@ -12,25 +12,45 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// After so many failures in a row, an event is withheld.
-const FAILURES_MAX: u8 = 4;
+/// An event is withheld after so many failures in a row. A scanner that fails on every second
+/// question by chance gets there with one event in a million.
+const FAILURES_MAX: u8 = 20;
+/// The failures must also have lasted this long. An overloaded scanner may fail on every long text
+/// for a while, and still answer about a short one.
+const FAILING_MIN: Duration = Duration::from_mins(1);
 /// A count is forgotten this long after its last failure, because the scanner may have been mended.
 const REMEMBERED: Duration = Duration::from_secs(600);
 /// Most events with a count. A further event is asked about again until there is room.
 const EVENTS_MAX: usize = 4_096;
 
 /// What earlier scans of an event say about the next one.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct EventStanding(u8);
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct EventStanding {
+    failures: u8,
+    failing_for: Duration,
+}
 
 impl EventStanding {
     /// A further failure then counts only if the scanner has just answered about another text.
     pub fn is_suspect(self) -> bool {
-        self.0 > 0
+        self.failures > 0
     }
 
     pub fn is_unscannable(self) -> bool {
-        self.0 >= FAILURES_MAX
+        self.failures >= FAILURES_MAX && self.failing_for >= FAILING_MIN
+    }
+}
+
+#[derive(Clone, Copy)]
+struct Streak {
+    failures: u8,
+    first: Instant,
+    last: Instant,
+}
+
+impl Streak {
+    fn is_remembered(&self) -> bool {
+        clock::since(self.last) < REMEMBERED
     }
 }
 
@@ -38,32 +58,43 @@ impl EventStanding {
 #[derive(Default)]
 pub struct EventFailures {
     hasher: RandomState,
-    counts: Mutex<HashMap<u64, (u8, Instant)>>,
+    streaks: Mutex<HashMap<u64, Streak>>,
 }
 
 impl EventFailures {
     pub fn standing(&self, event: impl Hash) -> EventStanding {
-        let counts = lock(&self.counts);
-        let count = counts.get(&self.hasher.hash_one(event));
-        let count = count.filter(|(_, last)| clock::since(*last) < REMEMBERED);
-        EventStanding(count.map_or(0, |(count, _)| *count))
+        let streaks = lock(&self.streaks);
+        let streak = streaks.get(&self.hasher.hash_one(event));
+        let streak = streak.filter(|streak| streak.is_remembered());
+        streak.map_or_else(EventStanding::default, |streak| EventStanding {
+            failures: streak.failures,
+            failing_for: streak.last - streak.first,
+        })
     }
 
     /// Counts the failure of a scan that began at this standing. Scans that fail side by side count
     /// once, or a moment's outage would withhold an event that several clients wait for.
-    pub fn count(&self, event: impl Hash, began_at: EventStanding) {
+    pub fn count(&self, event: impl Hash, began_at: EventStanding, now: Instant) {
         let key = self.hasher.hash_one(event);
-        let mut counts = lock(&self.counts);
-        counts.retain(|_, (_, last)| clock::since(*last) < REMEMBERED);
-        let present = counts.get(&key).map_or(0, |(count, _)| *count);
-        if present == began_at.0 && (present > 0 || counts.len() < EVENTS_MAX) {
-            counts.insert(key, (present.saturating_add(1), clock::instant()));
+        let mut streaks = lock(&self.streaks);
+        streaks.retain(|_, streak| streak.is_remembered());
+        if streaks.len() >= EVENTS_MAX && !streaks.contains_key(&key) {
+            return;
         }
+        let streak = streaks.entry(key).or_insert(Streak {
+            failures: 0,
+            first: now,
+            last: now,
+        });
+        if streak.failures <= began_at.failures {
+            streak.failures = streak.failures.saturating_add(1);
+        }
+        streak.last = now;
     }
 
     /// Notes that the scanners have had a verdict about the event.
     pub fn clear(&self, event: impl Hash) {
-        lock(&self.counts).remove(&self.hasher.hash_one(event));
+        lock(&self.streaks).remove(&self.hasher.hash_one(event));
     }
 }
 
@@ -71,36 +102,51 @@ impl EventFailures {
 mod tests {
     use super::*;
 
+    /// Lets the scans of an event fail one after the other, this long from now.
+    fn fail(failures: &EventFailures, times: u8, after: Duration) -> EventStanding {
+        for _ in 0..times {
+            failures.count("odd", failures.standing("odd"), clock::instant() + after);
+        }
+        failures.standing("odd")
+    }
+
     #[test]
     fn only_failures_in_a_row_make_an_event_unscannable() {
         let failures = EventFailures::default();
-        let fail = || failures.count("odd", failures.standing("odd"));
-        (1..FAILURES_MAX).for_each(|_| fail());
+        fail(&failures, FAILURES_MAX - 1, Duration::ZERO);
         failures.clear("odd");
-        for _ in 1..FAILURES_MAX {
-            fail();
-            let standing = failures.standing("odd");
-            assert!(standing.is_suspect() && !standing.is_unscannable());
-        }
-        fail();
-        assert!(failures.standing("odd").is_unscannable());
+        fail(&failures, 1, Duration::ZERO);
+        let standing = fail(&failures, FAILURES_MAX - 2, FAILING_MIN);
+        assert!(standing.is_suspect() && !standing.is_unscannable());
+        assert!(fail(&failures, 1, FAILING_MIN).is_unscannable());
         assert!(!failures.standing("other").is_suspect());
+    }
+
+    #[test]
+    fn no_number_of_failures_in_a_short_time_makes_an_event_unscannable() {
+        let failures = EventFailures::default();
+        assert!(!fail(&failures, u8::MAX, Duration::ZERO).is_unscannable());
+        assert!(fail(&failures, 1, FAILING_MIN).is_unscannable());
     }
 
     #[test]
     fn scans_that_fail_side_by_side_count_once() {
         let failures = EventFailures::default();
         let began_at = failures.standing("shared");
-        (0..FAILURES_MAX).for_each(|_| failures.count("shared", began_at));
-        assert_eq!(failures.standing("shared"), EventStanding(1));
+        (0..FAILURES_MAX).for_each(|_| failures.count("shared", began_at, clock::instant()));
+        assert_eq!(failures.standing("shared").failures, 1);
     }
 
     #[test]
     fn a_full_table_takes_no_further_event() {
         let failures = EventFailures::default();
-        let full = (0..EVENTS_MAX as u64).map(|key| (key, (1, clock::instant())));
-        lock(&failures.counts).extend(full);
-        failures.count("odd", EventStanding(0));
-        assert!(!failures.standing("odd").is_suspect());
+        let now = clock::instant();
+        let streak = Streak {
+            failures: 1,
+            first: now,
+            last: now,
+        };
+        lock(&failures.streaks).extend((0..EVENTS_MAX as u64).map(|key| (key, streak)));
+        assert!(!fail(&failures, 1, Duration::ZERO).is_suspect());
     }
 }

@@ -13,6 +13,7 @@ use proto::{
     audit::{Record, Rejection},
     id::GrantId,
     limit::Outcome,
+    policy::Code,
 };
 use tokio::task::JoinHandle;
 
@@ -113,6 +114,10 @@ impl Drop for Recorder {
             self.cut();
         }
         let record = &mut self.record;
+        if self.is_undecided {
+            record.decision = "deny";
+            record.code = Some(Code::Undecided.as_str());
+        }
         let has_no_response = || {
             self.forwarded
                 && !self.is_resumable
