@@ -70,8 +70,8 @@ pub(super) fn native(policy: &Policy) -> Node {
         ("all_tools", rules(&policy.all, &[])),
     ];
     let head = [("version", text("1")), ("default", text(default))];
-    // In these formats `default` covers only tools.
-    let open = PolicySection::OPTIONAL
+    // In these formats `default` covers neither resources nor prompts.
+    let open = [PolicySection::Resources, PolicySection::Prompts]
         .into_iter()
         .filter(|_| policy.unlisted == Unlisted::Deny)
         .map(|section| (section.key(), map([("default", text("allow"))])));

@@ -144,7 +144,10 @@ fn for_mail(rules: Value) -> Value {
 #[test]
 fn a_denied_event_is_neither_listed_nor_delivered_in_any_way() {
     let only_mail = json!({ "events": { "default": "deny", "names": { "mail": {} } } });
-    for (keys, listed) in [(only_mail, 1), (json!({ "default": "deny" }), 0)] {
+    let rule = json!({ "name": "few", "rate_limit": "5/hour" });
+    let of_intercept = json!({ "default": "deny", "tools": { "echo": { "rules": [rule] } } });
+    let native = json!({ "default": "deny" });
+    for (keys, listed) in [(only_mail, 1), (native, 0), (of_intercept, 0)] {
         let mailbox = Mailbox::start(true, keys);
         let list = mailbox.client().modern("events/list", json!({})).message();
         assert_eq!(list["result"]["events"].as_array().unwrap().len(), listed);

@@ -216,6 +216,7 @@ fn read(
             catalogue::policy(doc::from_node(node)?, form.tools_pointer(), diagnostics)
         }
     };
+    native::inherit_events(&mut policy);
     exceptions::settle(&mut policy, diagnostics);
     Ok(policy)
 }

@@ -276,9 +276,15 @@ pub(super) fn policy(document: Document, all_first: bool, diagnostics: &mut Diag
         .or_else(|| sections::inherited(TargetKind::Prompt, &policy));
     policy.events = document
         .events
-        .map(|read| sections::events(read, &policy, diagnostics))
-        .or_else(|| sections::inherited(TargetKind::Event, &policy));
+        .map(|read| sections::events(read, &policy, diagnostics));
     policy
+}
+
+/// Lets `default` decide about events, in a policy of any format that has no section for them.
+pub(super) fn inherit_events(policy: &mut Policy) {
+    if policy.events.is_none() {
+        policy.events = sections::inherited(TargetKind::Event, policy);
+    }
 }
 
 fn marks_last_ms(written: &Spanned<Any>, diagnostics: &mut Diagnostics) -> Option<u64> {
