@@ -59,7 +59,8 @@ def install(server: Server) -> Path:
     if server.registry == "npm":
         run(locked, HERE / "package.json", TARGET / "node")
     stamp, wanted = folder / "installed", f"{server.package}{at}{server.version}"
-    if not stamp.exists() or stamp.read_text() != wanted:
+    versions = " ".join([wanted, *server.needs])
+    if not stamp.exists() or stamp.read_text() != versions:
         print(f"installing {folder}", flush=True)
         shutil.rmtree(folder, ignore_errors=True)
         folder.mkdir(parents=True)
@@ -70,7 +71,7 @@ def install(server: Server) -> Path:
             run(locked, HERE.parent / "agents/requirements-uv.txt", TARGET / "uv")
             run(sys.executable, "-m", "venv", "--without-pip", folder)
             run(TARGET / "uv/bin/uv", "pip", "install", "--quiet", "--python", folder / "bin/python", wanted, *server.needs)
-        stamp.write_text(wanted)
+        stamp.write_text(versions)
     return folder / programs / server.program
 
 
