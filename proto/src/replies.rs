@@ -12,7 +12,8 @@
 //! `json` and `events` only find where a message begins and ends. Whatever is decided about a message, or changed in it, is
 //! in `message`. The lines of a command arrive here as JSON or events too. JSON is held back only until its id is seen, unless
 //! [`Awaited::buffering`] says that something needs the whole message. If the request has [`ReplyRules`], `message` has
-//! `lists` edit definitions, and lets `screen` mask and cut whatever is about to pass.
+//! `lists` edit definitions, and lets `screen` mask and cut whatever is about to pass. Last of all, the [`Reader`] takes the
+//! server's own credentials out of the bytes that pass, whatever they are.
 #![warn(clippy::wildcard_enum_match_arm)]
 
 mod conclusion;
@@ -46,6 +47,7 @@ pub use screen::withheld;
 use crate::{
     generation::Generation,
     limit::Outcome,
+    mask::{Credentials, DataKind},
     mcp::{Era, merged::Naming},
     policy::Policy,
     scan::{
@@ -95,6 +97,8 @@ pub struct Awaited<'a> {
     pub policy: Option<&'a Policy>,
     /// `None`: nothing is masked, cut, pinned or overridden.
     pub rules: Option<&'a ReplyRules>,
+    /// What the client must not read, under any rules.
+    pub credentials: Credentials<'a>,
     /// The HTTP status of the reply.
     pub status: u16,
     /// The server may know requests by [tagged ids](crate::tagged_id).
@@ -134,6 +138,7 @@ impl<'a> Awaited<'a> {
             era: Era::Legacy,
             policy: Some(policy),
             rules: Some(rules),
+            credentials: Credentials::default(),
             status: 200,
             has_tags: false,
             tag: None,
@@ -205,7 +210,11 @@ impl Reading {
 
 /// Reads the body of one reply.
 #[derive(Debug)]
-pub struct Reader(Framing);
+pub struct Reader {
+    framing: Framing,
+    /// The end of the last piece of JSON, if it may be the beginning of a credential.
+    unsettled: Vec<u8>,
+}
 
 #[derive(Debug)]
 enum Framing {
@@ -215,29 +224,61 @@ enum Framing {
 
 impl Reader {
     pub fn json(buffering: Buffering) -> Self {
-        Self(Framing::Json(JsonReader::NotBegun(buffering)))
+        Self {
+            framing: Framing::Json(JsonReader::NotBegun(buffering)),
+            unsettled: Vec::new(),
+        }
     }
 
     pub fn events(awaited: &Awaited<'_>) -> Self {
-        Self(Framing::Events(EventSplitter::new(awaited.bytes_max)))
+        Self {
+            framing: Framing::Events(EventSplitter::new(awaited.bytes_max)),
+            unsettled: Vec::new(),
+        }
     }
 
     /// Reads the next piece. After a [`Reading::refusal`] the reader must not be used again.
     #[inline]
     pub fn push(&mut self, piece: Bytes, is_last: bool, awaited: &Awaited<'_>) -> Reading {
         let mut reading = Reading::default();
-        let read = match &mut self.0 {
+        let read = match &mut self.framing {
             Framing::Json(json) => json.push(piece, is_last, awaited, &mut reading),
             Framing::Events(splitter) => events::push(splitter, &piece, awaited, &mut reading),
         };
         reading.refusal = read.err();
+        if !awaited.credentials.is_empty() {
+            self.hide_credentials(is_last, awaited, &mut reading);
+        }
         reading
+    }
+
+    /// This follows the masks, so that one with the action `deny` still finds a credential.
+    #[inline(never)]
+    fn hide_credentials(&mut self, is_last: bool, awaited: &Awaited<'_>, reading: &mut Reading) {
+        if !self.unsettled.is_empty() {
+            self.unsettled.extend_from_slice(&reading.passed);
+            reading.passed = std::mem::take(&mut self.unsettled).into();
+        }
+        // Events pass only when they are whole.
+        if !is_last && matches!(&self.framing, Framing::Json(json) if !json.has_ended()) {
+            let settled = awaited.credentials.settled_bytes(&reading.passed);
+            self.unsettled = reading.passed.split_off(settled).into();
+        }
+        if let Some(masked) = without_credentials(&reading.passed, awaited, &mut reading.findings) {
+            reading.passed = masked.into();
+        }
+        // The questions for a Legacy client come through here again, one by one.
+        if let Some(question) = reading.question.as_mut().filter(|_| !awaited.is_translated)
+            && let Some(masked) = without_credentials(question, awaited, &mut reading.findings)
+        {
+            *question = masked;
+        }
     }
 
     /// How many bytes the reader holds back, for the budget of memory.
     #[inline]
     pub fn withheld_bytes(&self) -> usize {
-        match &self.0 {
+        match &self.framing {
             Framing::Json(json) => json.withheld_bytes(),
             Framing::Events(splitter) => splitter.rest().len(),
         }
@@ -245,11 +286,24 @@ impl Reader {
 
     /// A message in the form that this reply has, to take the place of a [`Reading::question`].
     pub fn framed(&self, message: Vec<u8>) -> Vec<u8> {
-        match self.0 {
+        match self.framing {
             Framing::Json(_) => message,
             Framing::Events(_) => sse::event(&message),
         }
     }
+}
+
+/// Returns the text with placeholders, and counts those. `None`: it has no credential.
+fn without_credentials(
+    text: &[u8],
+    awaited: &Awaited<'_>,
+    findings: &mut Option<Box<Findings>>,
+) -> Option<Vec<u8>> {
+    let key = awaited.policy.map(|policy| &policy.mask_key);
+    let (masked, count) = awaited.credentials.masked(text, key)?;
+    let found = &mut findings.get_or_insert_default().found;
+    found.add(DataKind::Secrets.label(), count);
+    Some(masked)
 }
 
 impl Awaited<'_> {

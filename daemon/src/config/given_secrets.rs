@@ -5,7 +5,7 @@ use super::inline_secrets;
 use crate::view::{HttpTarget, Server, Transport};
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use percent_encoding::percent_decode_str;
-use proto::mask::{is_secret_setting, secrets_in};
+use proto::mask::{Credential, is_secret_setting, secrets_in};
 use std::{collections::BTreeSet, sync::Arc};
 
 /// A shorter value would be masked in too many places where it means something else.
@@ -21,6 +21,20 @@ pub fn of_transport(transport: &Transport, from_files: &[&str]) -> Arc<[Box<str>
             with_values(&given, inline_secrets::values_in(&target.command))
         }
     }
+}
+
+/// Those of a server's `credentials` that are taken out of its replies without a mask. Nobody has
+/// asked for that, so a value that may be a setting stays.
+pub(crate) fn hidden(transport: &Transport, credentials: &[Box<str>]) -> Arc<[Credential]> {
+    let by_name_or_shape = of_transport(transport, &[]);
+    let hidden = credentials.iter().filter_map(|value| {
+        if by_name_or_shape.contains(value) {
+            Credential::new(value)
+        } else {
+            Credential::suspected(value)
+        }
+    });
+    hidden.collect()
 }
 
 /// Adds values that are known to be secrets.

@@ -51,7 +51,9 @@ def environment_reveals_no_credential(stage: Stage) -> None:
     by_serve = by_wrap | {"FROM_FILE": [from_file], "PASSED_TOKEN": [passed_on]}
 
     unmasked = text_of(stage.client(port, "open", "/mcp/everything").call("get-env"))
-    stage.expect(all(part in unmasked for parts in by_serve.values() for part in parts), "without a mask, not all are printed")
+    # Without a mask, a value that may be an ordinary word stays.
+    shown = {name for name, parts in by_serve.items() if any(part in unmasked for part in parts)}
+    stage.expect(shown <= {"ADMIN_PASSWORD", "FROM_FILE", "PASSED_TOKEN"}, f"without a mask, serve reveals {shown}")
     for way, result, hidden in (
         ("serve at /mcp/everything", stage.client(port, "masking", "/mcp/everything").call("get-env"), by_serve),
         ("serve at /mcp", stage.client(port, "masking", "/mcp").call("everything_get-env"), by_serve),
@@ -83,13 +85,13 @@ def header_is_not_revealed(stage: Stage, command: list[str]) -> None:
     url = f"http://127.0.0.1:{server_port}/mcp"
     server = {"url": url, "headers": {"Authorization": {"env": "KEY", "prefix": "Bearer "}}}
     port = stage.serve({"servers": {"everything": server}, "policies": POLICIES}, "remote", KEY=key)
-    for way, client, is_masked in (
-        ("serve without a mask", stage.client(port, "open", "/mcp/everything"), False),
-        ("serve", stage.client(port, "masking", "/mcp/everything"), True),
-        ("wrap", stage.wrap(MASKING, "--upstream", url, "--header", "X-Api-Key: ${KEY}", KEY=key), True),
+    for way, client in (
+        ("serve without a mask", stage.client(port, "open", "/mcp/everything")),
+        ("serve", stage.client(port, "masking", "/mcp/everything")),
+        ("wrap", stage.wrap(MASKING, "--upstream", url, "--header", "X-Api-Key: ${KEY}", KEY=key)),
     ):
         printed = json.loads(text_of(client.call("get-env")))["EXPECTED"]
-        stage.expect(printed.startswith("[masked secret ") if is_masked else printed == key, f"{way} shows a header's key as {printed!r}")
+        stage.expect(printed.startswith("[masked secret "), f"{way} shows a header's key as {printed!r}")
 
 
 def saving_a_masked_file_keeps_its_secret(stage: Stage) -> None:

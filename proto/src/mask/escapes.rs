@@ -20,7 +20,7 @@ pub(super) fn hiding(text: &[u8]) -> impl Iterator<Item = usize> {
 }
 
 /// The character that the backslash at `at` begins, and the number of bytes that it is written with.
-fn escape(text: &[u8], at: usize) -> (char, usize) {
+pub(super) fn escape(text: &[u8], at: usize) -> (char, usize) {
     let unit = |at: usize| {
         let digits = text.get(at..at + 6)?.strip_prefix(b"\\u")?;
         let add = |sum: u32, digit: &u8| Some(sum << 4 | char::from(*digit).to_digit(16)?);

@@ -12,6 +12,7 @@
 //!
 //! - `texts`: what does an outside scanner read of a message, and where do its rewrites go?
 //! - `schema`: which promises of an `outputSchema` would a masked result break?
+//! - `credentials`: where does a server repeat what the gateway gave it, with or without a mask?
 //! - `masker`: what do the rules make of the finds?
 //! - `search`: where in a message are they, through every level of escapes?
 //! - `note`: how does a model learn what a placeholder is?
@@ -30,6 +31,7 @@ mod assignments;
 mod authorization;
 mod blobs;
 mod colours;
+mod credentials;
 mod escapes;
 mod formats;
 mod handles;
@@ -55,6 +57,7 @@ mod tables;
 mod texts;
 mod wide;
 
+pub use credentials::{Credential, Credentials};
 pub use formats::{TokenFormat, token_formats};
 pub use handles::{DeclaredHandles, note_handles};
 pub use masker::{FindCounts, Masked, Masker, secrets_in};

@@ -49,6 +49,10 @@ impl JsonReader {
         }
     }
 
+    pub(super) fn has_ended(&self) -> bool {
+        matches!(self, Self::Trailing(_))
+    }
+
     #[inline]
     pub(super) fn push(
         &mut self,

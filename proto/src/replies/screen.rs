@@ -3,7 +3,7 @@
 use super::{
     Awaited, Reading, RequestKind, lists, occurrences,
     rules::{ReplyRules, ResponseKind},
-    size,
+    size, without_credentials,
 };
 use crate::{
     mask::{DeclaredHandles, Masked, Unsearchable, with_note},
@@ -117,7 +117,7 @@ fn masked_and_cut(
         .tools
         .as_deref()
         .map(|tools| tools as &dyn DeclaredHandles);
-    let masked = policy
+    let mut masked = policy
         .masker(masks, &rules.credentials)
         .message_of(message, tools)
         .map_err(unreadable)?;
@@ -134,6 +134,12 @@ fn masked_and_cut(
             ),
         };
         return Ok(Some(withheld(response.id, is_tool, awaited.era, &why)));
+    }
+    if rules.result_max.is_some() && !policy.shadows_guards() {
+        // The reader would not know a credential that is cut in two.
+        let message = masked.bytes.as_deref().unwrap_or(message);
+        let hidden = without_credentials(message, awaited, &mut reading.findings);
+        masked.bytes = hidden.or(masked.bytes);
     }
     if masked.bytes.is_some()
         && let Some(refusal) = refused_skill(message, "a mask would change", rules, awaited)

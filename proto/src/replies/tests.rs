@@ -20,6 +20,7 @@ const NAMING: Naming<'_> = Naming {
 fn awaited() -> Awaited<'static> {
     Awaited {
         rules: None,
+        credentials: Credentials::default(),
         request: RequestKind::Other,
         id: Some(b"7"),
         era: Era::Legacy,
@@ -309,4 +310,40 @@ fn a_modern_servers_failure_is_an_error_with_the_legacy_clients_id() {
             "{status}"
         );
     }
+}
+
+#[test]
+fn a_credential_is_hidden_in_any_escapes_and_wherever_the_reply_is_split() {
+    use crate::mask::Credential;
+    let secrets = ["sk/a1+b2=c3", "pa\"ss\\w\u{f6}rd\n1"];
+    let configured = secrets.map(|secret| Credential::new(secret).unwrap());
+    let awaited = Awaited {
+        credentials: Credentials {
+            configured: &configured,
+            presented: &[],
+        },
+        ..awaited()
+    };
+    let reply = |text: &str| format!(r#"{{"jsonrpc":"2.0","id":7,"result":{{"a":"{text}"}}}}"#);
+    let padding = "a1".repeat(100);
+    for written in [
+        "sk/a1+b2=c3",
+        r"sk\/a1\u002Bb2\u003dc3",
+        r"\\u0073k\\\/a1+b2=c3",
+        r#"pa\"ss\\w\u00f6rd\n1"#,
+        r#"pa\\\"ss\\\\wörd\\n1"#,
+    ] {
+        let [sent, expected] = [written, "[masked secret 0000]"]
+            .map(|value| reply(&format!(r"{padding}{value}{padding}\n{value} sk/a1")));
+        for piece_bytes in 1..=sent.len() {
+            let json = json_in_pieces(sent.as_bytes(), piece_bytes, &awaited);
+            assert_eq!(json.passed, expected, "{written} by {piece_bytes}");
+        }
+        let event = sse::event(sent.as_bytes());
+        let events = read(Reader::events(&awaited), &event, 5, &awaited);
+        assert_eq!(events.passed, sse::event(expected.as_bytes()));
+    }
+    let begun = Bytes::from_static(br#"{"jsonrpc":"2.0","id":7,"result":{"a":"Use sk/a"#);
+    let passed = (Reader::json(awaited.buffering()).push(begun, false, &awaited)).passed;
+    assert!(passed.ends_with(b"Use "), "{passed:?}");
 }

@@ -533,6 +533,7 @@ fn pass(policy: &Policy, message: &[u8], transport: Transport, chance: &mut Chan
         era: Era::Legacy,
         policy: Some(policy),
         rules: Some(&rules),
+        credentials: Default::default(),
         status: 200,
         has_tags: false,
         tag: None,

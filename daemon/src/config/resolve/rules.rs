@@ -53,6 +53,10 @@ impl Resolver<'_> {
             .filter(|(name, text)| is_kept_as_secret(name, text))
             .map(|(name, _)| name.as_str())
             .collect();
+        let credentials = given_secrets::with_values(
+            &given_secrets::of_transport(transport, &from_files),
+            std::mem::take(&mut self.filled_secrets),
+        );
         ServerRules {
             pin: raw.pin.as_ref().map(|pin| pin.value).unwrap_or_default(),
             list_ttl: self.duration("list_ttl", &raw.list_ttl, std::time::Duration::ZERO),
@@ -67,10 +71,8 @@ impl Resolver<'_> {
                 .filter(|own| !own.is_empty())
                 .map(|own| self.prices(own).into()),
             webhook_origins: self.webhook_origins(raw),
-            credentials: given_secrets::with_values(
-                &given_secrets::of_transport(transport, &from_files),
-                std::mem::take(&mut self.filled_secrets),
-            ),
+            hidden_credentials: given_secrets::hidden(transport, &credentials),
+            credentials,
         }
     }
 

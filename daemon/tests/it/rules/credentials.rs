@@ -1,7 +1,8 @@
 //! `import`, `check`, masks and the log agree on which of a server's values are secrets
-//! (docs/src/masks.md).
+//! (docs/src/masks.md), and no reply repeats one (docs/src/credentials.md).
 
 use serde_json::json;
+use std::io::Write;
 use support::{
     Gate, ask,
     calls::text,
@@ -128,4 +129,79 @@ fn the_dashboard_seals_a_secret_inside_a_url_and_reseals_it() {
         ask(&gate, &["server", "test", "crm"]).status.success()
     });
     assert!(heads.try_iter().last().unwrap().contains(&secret));
+}
+
+#[test]
+fn no_reply_repeats_a_header_of_its_server_although_the_policy_has_no_mask() {
+    let secret = format!("sk/{}", generated());
+    let said = format!("Invalid API key: {secret}.");
+    let server = played(true, move |asked| {
+        let id = &asked.message["id"];
+        let content = json!([{ "type": "text", "text": said }]);
+        let result = json!({ "jsonrpc": "2.0", "id": id, "result": { "content": content } });
+        let error = json!({ "jsonrpc": "2.0", "id": id, "error": { "code": 1, "message": said } });
+        let params = json!({ "level": "error", "data": said });
+        let log = json!({ "jsonrpc": "2.0", "method": "notifications/message", "params": params });
+        let as_json = "200 OK\r\ncontent-type: application/json";
+        match asked.params["name"].as_str().unwrap_or_default() {
+            "result" => asked.text(&said),
+            "escaped" => asked.raw(as_json, &result.to_string().replace('/', "\\/")),
+            "error" => asked.raw(as_json, &error.to_string()),
+            "events" => asked.raw(
+                "200 OK\r\ncontent-type: text/event-stream",
+                &format!("data: {log}\n\ndata: {result}\n\n"),
+            ),
+            "status" => asked.raw("500 Failed\r\ncontent-type: text/plain", &said),
+            "long" => {
+                let text = json!(said.repeat(20_000));
+                let body = format!(r#"{{"jsonrpc":"2.0","id":{id},"result":{{"text":{text}}}}}"#);
+                asked.raw(&format!("{as_json}\r\ncontent-length: {}", body.len()), "");
+                asked.stream.write_all(body.as_bytes()).unwrap();
+            }
+            _ => asked.result(json!({ "tools": [] })),
+        }
+    });
+    let mut entry = server.entry();
+    entry["headers"] = json!({ "Authorization": format!("Bearer {secret}") });
+    let grant = new_token();
+    let gate = Gate::start(&config(&entry, json!({}), &[&grant]));
+    let client = gate.client("s", &grant);
+    for tool in ["result", "escaped", "error", "events", "status", "long"] {
+        let reply = client.call(tool, json!({})).text();
+        assert!(!reply.contains(&secret[3..]), "{tool}: {reply:.300}");
+        assert!(
+            reply.contains("Invalid API key: [masked secret "),
+            "{tool}: {reply:.300}"
+        );
+    }
+    let long = client.call("long", json!({})).message();
+    assert!(long["result"]["text"].as_str().unwrap().ends_with("]."));
+    let read = text(&client.call("result", json!({})).message());
+    let saved = client.call("result", json!({ "content": read }));
+    assert_eq!(saved.denial().as_deref(), Some("mask"));
+}
+
+#[test]
+fn without_a_mask_a_command_keeps_its_secrets_but_no_ordinary_value_is_replaced() {
+    let dir = tempfile::tempdir().unwrap();
+    let (secret, grant) = (generated(), new_token());
+    std::fs::write(dir.path().join("region"), "eu-central-1").unwrap();
+    std::fs::write(dir.path().join("home"), "/var/lib/orders/2026").unwrap();
+    let env = json!({
+        "API_KEY": secret, "DB_PASSWORD": "hunter2-again", "PGPASSWORD": "postgres",
+        "NODE_ENV": "production", "USE_TOKEN": "true", "PIN": "20260101", "TOKEN": "abc12",
+        "REGION": { "file": "region" }, "ORDERS": { "file": "home" },
+    });
+    let server = json!({
+        "command": tollgate_binary(), "args": ["demo", "server", "--stdio"], "env": env, "same_user": true,
+    });
+    let gate = Gate::start_in(dir, &config(&server, json!({}), &[&grant]));
+    let echo = |message: &str| {
+        let client = gate.client("s", &grant);
+        text(&client.call("echo", json!({ "message": message })).message())
+    };
+    let echoed = echo(&format!("{secret} hunter2-again"));
+    assert_eq!(echoed.matches("[masked secret ").count(), 2, "{echoed}");
+    let ordinary = "postgres production true 20260101 abc12 eu-central-1 /var/lib/orders/2026";
+    assert!(echo(ordinary).contains(ordinary));
 }

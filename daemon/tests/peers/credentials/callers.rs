@@ -175,7 +175,10 @@ fn each_grant_has_the_key_that_the_operator_has_stored_for_it() {
         assert!(said.contains(why), "{said}");
     }
     operate(&gate, "grant secret g0 s", "\u{feff}key-of-g0\r\n").unwrap();
-    assert_eq!(whoami(&clients[0])["headers"]["x-api-key"], "key-of-g0");
+    let last_key = || site.seen("headers").pop().unwrap()["x-api-key"].take();
+    let repeated = whoami(&clients[0])["headers"]["x-api-key"].to_string();
+    assert!(repeated.contains("[masked secret "), "{repeated}");
+    assert_eq!(last_key(), "key-of-g0");
     assert_eq!(
         tool_names(&clients[1].modern("tools/list", json!({})).message()),
         ["connect"]
@@ -184,7 +187,7 @@ fn each_grant_has_the_key_that_the_operator_has_stored_for_it() {
     assert!(is_asked(&clients[1], "g1"));
     operate(&gate, "grant secret g1 s", "key-of-g1").unwrap();
     let [first, second] = [0, 1].map(|at| whoami(&clients[at]));
-    assert_eq!(second["headers"]["x-api-key"], "key-of-g1");
+    assert_eq!(last_key(), "key-of-g1");
     assert_ne!(first["session"], second["session"]);
     operate(&gate, "server disconnect s --holder grant/g0", "").unwrap();
     assert!(is_asked(&clients[0], "g0"));

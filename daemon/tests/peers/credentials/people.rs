@@ -336,7 +336,8 @@ fn a_person_enters_a_key_at_the_page_and_takes_it_back() {
             .status,
         200
     );
-    assert_eq!(whoami(&alice)["headers"]["x-api-key"], "Key alices-key");
+    let repeated = whoami(&alice)["headers"]["x-api-key"].to_string();
+    assert!(repeated.starts_with("\"Key [masked secret "), "{repeated}");
     assert!(!browser.go(&page).text().contains("alices-key"));
     assert!(link_of(&bob, "whoami").starts_with(&page));
     assert_eq!(

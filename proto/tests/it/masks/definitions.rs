@@ -53,6 +53,7 @@ fn read(policy: &Policy, request: RequestKind, result: &Value) -> (Value, Readin
         era: Era::Legacy,
         policy: Some(policy),
         rules: Some(&rules),
+        credentials: Default::default(),
         status: 200,
         has_tags: false,
         tag: None,

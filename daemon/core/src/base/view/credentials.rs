@@ -231,6 +231,12 @@ impl Server {
         self.http()?.auth.as_deref()
     }
 
+    /// Whether its replies may get placeholders in the place of its credentials.
+    #[inline]
+    pub fn hides_credentials(&self) -> bool {
+        !self.rules.hidden_credentials.is_empty() || self.auth().is_some()
+    }
+
     #[inline]
     pub fn account(&self) -> Option<&Account> {
         self.http()?.account.as_deref()

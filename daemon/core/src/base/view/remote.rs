@@ -9,7 +9,7 @@ use crate::{
     lock,
 };
 use http::{HeaderName, HeaderValue, Uri};
-use proto::id::ServerName;
+use proto::{id::ServerName, mask::Credential};
 use serde::{Deserialize, Serialize};
 use std::{
     collections::HashMap,
@@ -92,8 +92,17 @@ pub struct Observed {
     pub refusals: super::refusals::Refusals,
     pub addresses: Addresses,
     pub session_losses: Mutex<SessionLosses>,
-    /// The tokens and keys that it was sent lately, by account, for masks to find.
-    presented: Mutex<HashMap<String, (Instant, Vec<Hidden>)>>,
+    /// The tokens and keys that it was sent lately, by account.
+    presented: Mutex<HashMap<String, PresentedSecrets>>,
+}
+
+#[derive(Debug)]
+struct PresentedSecrets {
+    used: Instant,
+    /// The latest comes first.
+    secrets: Vec<Hidden>,
+    /// The same, as the reader of replies searches for them.
+    credentials: Arc<[Credential]>,
 }
 
 /// Only the configuration counts, so a caller's copy equals the original.
@@ -240,15 +249,23 @@ impl HttpTarget {
         if !accounts.contains_key(scope) {
             if accounts.len() >= ACCOUNTS_MANY && accounts.len().is_multiple_of(ACCOUNTS_MANY / 16)
             {
-                accounts.retain(|_, (used, _)| clock::since(*used) < PRESENTED_LIFE);
+                accounts.retain(|_, account| clock::since(account.used) < PRESENTED_LIFE);
             }
-            accounts.insert(scope.to_owned(), (clock::instant(), Vec::new()));
+            let account = PresentedSecrets {
+                used: clock::instant(),
+                secrets: Vec::new(),
+                credentials: Arc::default(),
+            };
+            accounts.insert(scope.to_owned(), account);
         }
-        if let Some((used, secrets)) = accounts.get_mut(scope) {
-            *used = clock::instant();
+        if let Some(account) = accounts.get_mut(scope) {
+            account.used = clock::instant();
+            let secrets = &mut account.secrets;
             if !secret.is_empty() && !secrets.iter().any(|known| known.0 == secret) {
                 secrets.truncate(PRESENTED_MAX - 1);
                 secrets.insert(0, Hidden(secret.to_owned()));
+                let searched = secrets.iter().filter_map(|known| Credential::new(&known.0));
+                account.credentials = searched.collect();
             }
         }
     }
@@ -259,9 +276,15 @@ impl HttpTarget {
         let secrets = accounts.get(self.account_scope());
         secrets
             .iter()
-            .flat_map(|(_, secrets)| secrets)
+            .flat_map(|account| &account.secrets)
             .map(|secret| secret.0.as_str().into())
             .collect()
+    }
+
+    /// Those of them that no reply may repeat, even without a mask.
+    pub fn presented_credentials(&self) -> Option<Arc<[Credential]>> {
+        let accounts = lock(&self.observed.presented);
+        Some(accounts.get(self.account_scope())?.credentials.clone())
     }
 
     /// Whether the configuration says that it speaks HTTP+SSE.

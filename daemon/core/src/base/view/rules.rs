@@ -4,6 +4,7 @@
 use super::{Grant, HttpTarget, Identity, View};
 use proto::{
     marks::report_interval_ms,
+    mask::{Credential, Credentials},
     mcp::overrides::ToolOverrides,
     policy::{Budget, Policy, Prices},
 };
@@ -61,6 +62,9 @@ pub struct ServerRules {
     pub webhook_origins: Vec<String>,
     /// The secrets in its headers, its URL and its environment.
     pub credentials: Arc<[Box<str>]>,
+    /// Those of them that no reply may repeat, even without a mask. `wrap` has none, because its
+    /// client has given it these values.
+    pub hidden_credentials: Arc<[Credential]>,
 }
 
 impl ServerRules {
@@ -91,10 +95,18 @@ pub fn without_credentials(
     let presented = target.map(HttpTarget::presented).unwrap_or_default();
     let mut secrets = Vec::from_iter(configured.iter().chain(&presented));
     secrets.sort_by_key(|secret| std::cmp::Reverse(secret.len()));
-    secrets.into_iter().fold(text.to_owned(), |text, secret| {
+    let text = secrets.iter().fold(text.to_owned(), |text, secret| {
         let encoded: String = url::form_urlencoded::byte_serialize(secret.as_bytes()).collect();
-        text.replace(&**secret, "***").replace(&encoded, "***")
-    })
+        text.replace(&***secret, "***").replace(&encoded, "***")
+    });
+    // The words may be JSON, with escapes.
+    let searched: Vec<_> = (secrets.iter().filter_map(|secret| Credential::new(secret))).collect();
+    let credentials = Credentials {
+        configured: &searched,
+        presented: &[],
+    };
+    let masked = credentials.masked(text.as_bytes(), None);
+    masked.map_or(text, |(masked, _)| String::from_utf8_lossy(&masked).into())
 }
 
 impl fmt::Debug for ServerRules {

@@ -238,7 +238,8 @@ pub async fn decide(
     if envelope.request_state && context.clearance.is_none() && Progress::is_in(envelope) {
         return Ok(NextStep::Wait(MissingFact::SealedState));
     }
-    if context.view.rules.any && prepare::is_needed(&worker.shared, context, envelope) {
+    let has_rules = context.view.rules.any || context.caller.hides_credentials();
+    if has_rules && prepare::is_needed(&worker.shared, context, envelope) {
         return apart(|| prepare_and_decide(worker, context, envelope, body, protocol, recorder))
             .await;
     }

@@ -360,6 +360,9 @@ const SHORT_BYTES_MAX: usize = 4 << 10;
 /// Whether JSON has a text that the gateway may have put into something that the caller has read.
 fn has_own_text(shared: &SharedState, context: &RequestContext, json: Option<&[u8]>) -> bool {
     let (view, caller) = (&context.view, &context.caller);
+    if shared.sole_client.is_none() && caller.hides_credentials() {
+        return json.is_some_and(is_written_back);
+    }
     if !(view.rules.leaves_placeholders || view.rules.is_of_sole_client) {
         return false;
     }

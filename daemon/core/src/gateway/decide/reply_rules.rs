@@ -3,7 +3,7 @@
 use crate::{
     base::{
         clock,
-        view::{PinMode, Server},
+        view::{HttpTarget, PinMode, Server},
     },
     gateway::{
         exchange::{Decision, Exchange, ExchangeKind, ReplyProgress, detached},
@@ -132,16 +132,21 @@ pub fn note_task(exchange: &Exchange, task: &str) {
 }
 
 /// Adds the tokens and keys that the server has been sent for this caller. They are fetched after the decision.
-#[inline(never)]
+#[inline]
 pub fn add_presented(exchange: &mut Exchange) {
-    let upstream = &exchange.decision.caller.upstream;
-    let (Some(rules), Some((server, _))) = (&mut exchange.progress.rules, upstream) else {
-        return;
-    };
-    let Some(target) = server
-        .http()
-        .filter(|target| target.auth.is_some() && rules.screens())
-    else {
+    if let Some((server, _)) = &exchange.decision.caller.upstream
+        && let Some(target) = server.http().filter(|target| target.auth.is_some())
+    {
+        add_presented_to(&mut exchange.progress, target);
+    }
+}
+
+#[inline(never)]
+fn add_presented_to(progress: &mut ReplyProgress, target: &HttpTarget) {
+    if let Some(presented) = target.presented_credentials() {
+        progress.presented_credentials = Some(presented);
+    }
+    let Some(rules) = progress.rules.as_mut().filter(|rules| rules.screens()) else {
         return;
     };
     let presented = target.presented();

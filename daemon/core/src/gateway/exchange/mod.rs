@@ -28,6 +28,7 @@ use super::request::{
 use crate::base::{clock, drain::Phase};
 use detached::TaskRole;
 use proto::{
+    mask::Credentials,
     mcp::{Era, merged::Naming},
     replies::{self, Awaited, Findings, RequestKind, ResponseKind, outcome_of_status},
 };
@@ -125,6 +126,19 @@ impl Exchange {
         }
     }
 
+    /// What the server must not repeat to the client.
+    #[inline]
+    pub fn credentials(&self) -> Credentials<'_> {
+        let server = self.decision.caller.upstream.as_ref();
+        let at_start = server.map(|(server, _)| &*server.rules.hidden_credentials);
+        let rotated = self.progress.rotated_credentials.as_deref();
+        let presented = self.progress.presented_credentials.as_deref();
+        Credentials {
+            configured: rotated.or(at_start).unwrap_or_default(),
+            presented: presented.unwrap_or_default(),
+        }
+    }
+
     /// What the server's messages are read against.
     #[inline]
     pub fn awaited(&self) -> Awaited<'_> {
@@ -148,6 +162,7 @@ impl Exchange {
             era: decision.era,
             policy: self.progress.policy.as_deref(),
             rules,
+            credentials: self.credentials(),
             status: self.recorder.upstream_status(),
             has_tags: self.has_tags(),
             tag: self.tag(),

@@ -5,7 +5,7 @@ use crate::{
     base::local_arc::LocalArc,
     gateway::request::{cut::CutWatch, life::CallState},
 };
-use proto::{policy::Policy, replies::ReplyRules};
+use proto::{mask::Credential, policy::Policy, replies::ReplyRules};
 use std::{cell::Cell, future::poll_fn, pin::Pin, rc::Rc, sync::Arc, task::Poll, time::Instant};
 
 pub struct ReplyProgress {
@@ -16,6 +16,10 @@ pub struct ReplyProgress {
     pub view: u64,
     pub policy: Option<LocalArc<Policy>>,
     pub rules: Option<Box<ReplyRules>>,
+    /// The server's configured credentials from before and after a rotation during the call.
+    pub rotated_credentials: Option<Arc<[Credential]>>,
+    /// The tokens and keys that the server has been sent for the caller's account.
+    pub presented_credentials: Option<Arc<[Credential]>>,
     /// The tool that the call reaches through its own.
     pub inner_tool: Option<Box<proto::policy::InnerTool>>,
     /// The revision of the server's pins, for a stream that tells its client of changed lists.
@@ -41,6 +45,8 @@ impl ReplyProgress {
             view,
             policy,
             rules: None,
+            rotated_credentials: None,
+            presented_credentials: None,
             inner_tool: None,
             pins_revision: None,
             session_id: None,

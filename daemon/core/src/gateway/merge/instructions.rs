@@ -184,19 +184,27 @@ fn masking_policy(binding: &Binding) -> Option<&Policy> {
     policy.filter(|policy| !policy.uses.result_masks.is_empty() && !policy.shadows_guards())
 }
 
-/// Instructions that have not passed the reader of replies, after the grant's masks. `None`: they
-/// cannot be searched.
+/// Instructions that have not passed the reader of replies, after the grant's masks and without the
+/// server's credentials. `None`: they cannot be searched.
 fn masked(binding: &Binding, text: &str) -> Option<String> {
-    let Some(policy) = masking_policy(binding) else {
-        return Some(text.to_owned());
-    };
     let server = &binding.server;
-    let mut credentials = server.rules.credentials.to_vec();
-    credentials.extend(server.http().iter().flat_map(|target| target.presented()));
-    let string = json!(text).to_string().into_bytes();
-    let masker = policy.masker(&policy.uses.result_masks, &credentials);
-    let masked = masker.value(&string).ok()?.bytes;
-    serde_json::from_slice(&masked.unwrap_or(string)).ok()
+    let mut string = json!(text).to_string().into_bytes();
+    if let Some(policy) = masking_policy(binding) {
+        let mut credentials = server.rules.credentials.to_vec();
+        credentials.extend(server.http().iter().flat_map(|target| target.presented()));
+        let masker = policy.masker(&policy.uses.result_masks, &credentials);
+        string = masker.value(&string).ok()?.bytes.unwrap_or(string);
+    }
+    let presented = server
+        .http()
+        .and_then(|target| target.presented_credentials());
+    let credentials = proto::mask::Credentials {
+        configured: &server.rules.hidden_credentials,
+        presented: presented.as_deref().unwrap_or_default(),
+    };
+    let key = binding.policy.as_deref().map(|policy| &policy.mask_key);
+    let hidden = credentials.masked(&string, key);
+    serde_json::from_slice(&hidden.map_or(string, |(hidden, _)| hidden)).ok()
 }
 
 fn cut(text: &str) -> String {

@@ -14,6 +14,7 @@ use bytes::Bytes;
 use proto::{
     admit::PaidCall,
     held::ForwardedCall,
+    mask::Credentials,
     mcp::{DefinitionKind, merged::Naming},
     replies::{Awaited, Buffering, Reader, Reading},
     scan::reply::Sequel,
@@ -32,9 +33,7 @@ const LOG: &str = "daemon::gateway::inspect";
 /// refund made.
 #[inline]
 pub fn read(reader: &mut Reader, piece: Bytes, is_last: bool, exchange: &mut Exchange) -> Reading {
-    if exchange.progress.rules.is_some() {
-        reply_rules::add_presented(exchange);
-    }
+    reply_rules::add_presented(exchange);
     let mut reading = reader.push(piece, is_last, &exchange.awaited());
     act_on(&mut reading, reader, exchange);
     reading
@@ -79,6 +78,8 @@ impl ReadAside {
         let id = decision.id.clone();
         let policy = progress.policy.as_ref().map(|policy| policy.arc().clone());
         let rules = progress.rules.clone();
+        let configured = awaited.credentials.configured.to_vec();
+        let presented = progress.presented_credentials.clone().unwrap_or_default();
         let server = decision.caller.server.clone();
         let bounds = decision.scan;
         let naming = awaited.naming.map(|naming| Naming {
@@ -91,6 +92,10 @@ impl ReadAside {
                 id: id.as_deref(),
                 policy: policy.as_deref(),
                 rules: rules.as_deref(),
+                credentials: Credentials {
+                    configured: &configured,
+                    presented: &presented,
+                },
                 naming: naming.map(|naming| Naming {
                     server: &server,
                     ..naming

@@ -151,6 +151,12 @@ impl Caller {
         self.upstream.is_none()
     }
 
+    /// Whether its server's replies may get placeholders in the place of credentials.
+    #[inline]
+    pub fn hides_credentials(&self) -> bool {
+        (self.upstream.as_ref()).is_some_and(|(server, _)| server.hides_credentials())
+    }
+
     /// What a yes to one of its calls is bound to.
     pub fn origin(&self) -> Origin<'_> {
         let account = self

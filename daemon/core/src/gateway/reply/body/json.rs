@@ -175,6 +175,8 @@ impl Passing {
         self.exchange.begin_reply();
         // The reader changes the length only of what it has not let pass yet: an id is shorter without its tag.
         let length = match &first {
+            // A placeholder is not as long as the credential that it replaces.
+            _ if self.exchange.decision.caller.hides_credentials() => None,
             Some(_) if !self.has_begun => None,
             Some(first) => self.body.remaining().map(|rest| rest + first.len() as u64),
             None => (self.body.remaining())

@@ -129,6 +129,13 @@ pub fn reevaluate(exchange: &mut Exchange) -> Reevaluation {
             .concat()
             .into();
     }
+    let hidden = &binding.server.rules.hidden_credentials;
+    if let Some((began_at, _)) = &caller.upstream
+        && *hidden != began_at.rules.hidden_credentials
+    {
+        let both = [&**hidden, &*began_at.rules.hidden_credentials].concat();
+        progress.rotated_credentials = Some(both.into());
+    }
     let edits = |rules: &Option<Box<ReplyRules>>| {
         rules.as_ref().map_or((None, false), |rules| {
             (rules.overrides.clone(), rules.pins.is_some())
