@@ -54,6 +54,13 @@ pub fn note_activity(shared: &SharedState, context: &RequestContext) -> Option<D
     (!is_covered).then(|| unreachable(UNREPORTED.to_owned()))
 }
 
+/// A client that resumes the stream of a call waits for its result, as during the call itself.
+pub fn resume_work(shared: &SharedState, context: &RequestContext) -> Box<Working> {
+    let caller = &context.caller;
+    let owners = (shared.marks).owners(&context.view, &caller.grant, caller.mark_owner());
+    shared.marks.begin_work_of_all(&owners, None).into()
+}
+
 fn reporting(view: &View, caller: &Caller) -> Reporting {
     let person = caller.person.as_ref().map(|person| &*person.identity);
     let of_setters = view.mark_report_interval_ms(&caller.grant, person);

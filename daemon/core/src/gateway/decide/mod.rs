@@ -228,7 +228,12 @@ pub fn decide_stream(
         let taken = shared.stream_permit(context);
         permit = Some(taken.ok_or_else(|| error::STREAMS_GRANT.reply(None))?);
     }
-    Admitted::stream(worker, context, &protocol, target, (binding, &view), permit)
+    let mut admitted =
+        Admitted::stream(worker, context, &protocol, target, (binding, &view), permit)?;
+    if context.view.rules.has_marks && admitted.decision().resumes_call() {
+        admitted.keep_marks(marking::resume_work(shared, context));
+    }
+    Ok(admitted)
 }
 
 /// Decides about a request to which no policy applies.

@@ -162,6 +162,11 @@ impl Decision {
         matches!(self.kind, ExchangeKind::Stream { is_own: true })
     }
 
+    /// Whether it is the stream of an earlier call, which a client has resumed.
+    pub fn resumes_call(&self) -> bool {
+        matches!(self.kind, ExchangeKind::Stream { is_own: false })
+    }
+
     pub fn session_key(&self) -> Option<u64> {
         self.session.as_ref().map(|session| session.key)
     }

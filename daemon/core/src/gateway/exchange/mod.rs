@@ -208,8 +208,13 @@ impl Exchange {
         } else {
             is_unchecked.then(|| format!("the gateway cannot check it ({detail})"))?
         };
-        let decision = &*self.decision;
-        let response = replies::withheld(awaited.id?, decision.calls_tool, decision.era, &why);
+        let id = self.decision.id.clone()?;
+        Some(self.withheld_response(&id, &why))
+    }
+
+    /// Records that the response with this id is withheld, and returns the one in its place.
+    #[cold]
+    pub fn withheld_response(&mut self, id: &[u8], why: &str) -> Vec<u8> {
         self.recorder.screened(
             Findings {
                 is_withheld: true,
@@ -217,8 +222,9 @@ impl Exchange {
             },
             false,
         );
-        Some(response)
+        replies::withheld(id, self.decision.calls_tool, self.decision.era, why)
     }
+
     /// Settles if the server's HTTP status alone says what became of the call.
     pub fn settle_by_status(&mut self) {
         if let Some(outcome) = outcome_of_status(self.recorder.upstream_status()) {

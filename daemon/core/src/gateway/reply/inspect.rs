@@ -133,10 +133,10 @@ impl ReadAside {
 #[inline]
 fn act_on(reading: &mut Reading, reader: &Reader, exchange: &mut Exchange) {
     if exchange.may_lose_marks() {
-        *reading = Reading {
-            refusal: Some(MARKS_UNRENEWED.into()),
-            ..Reading::default()
-        };
+        withhold(reading, reader, exchange);
+    } else if reading.conclusion.is_some() && exchange.decision.resumes_call() {
+        // The server may leave the stream open, which must not keep the marks alive.
+        exchange.resources.working = None;
     }
     if let Some(findings) = reading.findings.take() {
         reply_rules::note(*findings, exchange);
@@ -171,6 +171,20 @@ fn act_on(reading: &mut Reading, reader: &Reader, exchange: &mut Exchange) {
         exchange.note_affinity(reading);
         exchange.note_detached(reading);
         note(reader, reading, exchange);
+    }
+}
+
+/// Lets nothing of a reading pass, because other nodes may soon take its caller for unmarked.
+#[cold]
+fn withhold(reading: &mut Reading, reader: &Reader, exchange: &mut Exchange) {
+    let conclusion = std::mem::take(reading).conclusion;
+    if !exchange.decision.resumes_call() {
+        reading.refusal = Some(MARKS_UNRENEWED.into());
+    } else if let Some(end) = conclusion {
+        // Only the response tells which request a resumed stream answers, so it is read up to that.
+        let response = exchange.withheld_response(&end.id, MARKS_UNRENEWED);
+        reading.passed = reader.framed(response).into();
+        reading.conclusion = Some(end);
     }
 }
 
