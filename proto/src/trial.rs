@@ -229,6 +229,9 @@ impl Attempt<'_> {
         let unread = (trial.marks.iter()).filter(|mark| !policy.uses.marks_read.contains(*mark));
         effects
             .extend(unread.map(|mark| format!("no `after` of this policy names the mark {mark}")));
+        if facts.lacks_pages.get() {
+            effects.push("not judged: whether an allowed tool names this page".into());
+        }
         if facts.lacks_schema.get() {
             effects.push(
                 "not judged: the defaults of missing arguments, which are in the tool's definition"

@@ -19,6 +19,7 @@ pub use facts::{Answer, Fact, Facts, Marked, Pin, PolicyFacts, Unknown};
 
 use crate::{
     admit::{Caller, Subject},
+    mcp::Named,
     policy::{Budget, Denial, InnerTool, Policy, Prices, Verdict},
     scan::Envelope,
 };
@@ -85,6 +86,21 @@ pub struct Request<'a> {
     pub may_name_tool: bool,
     /// It continues a call that is charged and in flight.
     pub is_resumed: bool,
+}
+
+impl<'a> Request<'a> {
+    /// Its policy and its URI, if it passes only when that is the page of an allowed tool. Any URI
+    /// counts, because the rules read several spellings as `ui://`.
+    #[inline]
+    pub fn page(&self) -> Option<(&'a Policy, &'a str)> {
+        let Subject::Items(message) = self.subject else {
+            return None;
+        };
+        let policy = self.policy.filter(|policy| policy.admits_only_pages())?;
+        let names = message.mcp_method().names();
+        let is_of_uri = matches!(names, Named::Resource | Named::Skill | Named::Directory);
+        Some((policy, message.uri.as_deref().filter(|_| is_of_uri)?))
+    }
 }
 
 /// What was found against a message while it was edited. Each waits for its step, so that a hidden

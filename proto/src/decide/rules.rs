@@ -17,7 +17,43 @@ impl<F: Facts> Judge<'_, '_, F> {
         } = self.request;
         let lent = PolicyFacts::new(self.facts, subject);
         self.decision.verdict = admit(subject, *policy, caller, &lent);
-        self.heed(lent)
+        self.heed(lent)?;
+        if matches!(subject, Subject::Items(_)) {
+            self.page()?;
+        }
+        Ok(())
+    }
+
+    /// Without a section `resources`, denies a page that no allowed tool names.
+    #[inline(never)]
+    fn page(&mut self) -> Result<(), F::Missing> {
+        let Some((policy, uri)) = self.request.page() else {
+            return Ok(());
+        };
+        if let Verdict::Deny(_)
+        | Verdict::Admit {
+            shadow: Some(_), ..
+        } = self.decision.verdict
+        {
+            return Ok(());
+        }
+        let is_allowed = |tool: &str, mildest| policy.allows_tool(tool, mildest);
+        let denial = match self.facts.is_page_of(uri, &is_allowed) {
+            Ok(true) => None,
+            Ok(false) | Err(Unknown::PinsUnread) => policy.page_denial(uri),
+            Err(Unknown::Missing(fact)) => return Err(fact),
+            Err(Unknown::ListFailed(why)) => {
+                let message = format!(
+                    "The tool of this page is not known, because its server's list of tools has failed: {why}"
+                );
+                Some(Denial::for_now(Code::Unreachable, "(gateway)", message))
+            }
+        };
+        if let Some(mut denial) = denial {
+            add_remedy(&mut denial, Some(policy), &self.request.subject);
+            self.deny_by_policy(denial);
+        }
+        Ok(())
     }
 
     /// Acts on the facts that the policy has asked for in vain.

@@ -206,6 +206,10 @@ impl Facts for Scene {
         Ok(None)
     }
 
+    fn is_page_of(&self, _: &str, _: &dyn Fn(&str, Rating) -> bool) -> Fact<bool, Step> {
+        Ok(true)
+    }
+
     fn pin(&self, _: DefinitionKind, _: Option<&str>) -> Fact<Pin, Step> {
         let pin = if self.denies(Step::Pins) {
             Pin::Changed

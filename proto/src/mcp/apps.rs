@@ -12,6 +12,19 @@ pub fn is_page(uri: &str) -> bool {
     uri.starts_with("ui://")
 }
 
+/// Whether a tool's definition names this page, by the extension's key, its older one or OpenAI's.
+pub fn names_page(tool: Value<'_>, uri: &str) -> bool {
+    let Some(meta) = tool.get("_meta") else {
+        return false;
+    };
+    let places = [
+        meta.get("ui").and_then(|ui| ui.get("resourceUri")),
+        meta.get("ui/resourceUri"),
+        meta.get("openai/outputTemplate"),
+    ];
+    (places.into_iter().flatten()).any(|named| named.as_str().as_deref() == Some(uri))
+}
+
 /// Whether only the tool's page may call it, and not the model.
 pub fn is_for_page_alone(tool: Value<'_>) -> bool {
     let visibility = tool

@@ -22,6 +22,8 @@ pub(super) struct GivenFacts<'a> {
     inner_arguments: OnceCell<Box<[u8]>>,
     /// Set when a rule has missed an argument while no definitions are given.
     pub lacks_schema: Cell<bool>,
+    /// Set when a page passes only if an allowed tool names it.
+    pub lacks_pages: Cell<bool>,
     /// Set when a rule has read a counter.
     pub lacks_counts: Cell<bool>,
 }
@@ -41,6 +43,7 @@ impl<'a> GivenFacts<'a> {
             types: Default::default(),
             inner_arguments: OnceCell::new(),
             lacks_schema: Cell::new(false),
+            lacks_pages: Cell::new(false),
             lacks_counts: Cell::new(false),
         }
     }
@@ -141,6 +144,11 @@ impl Facts for GivenFacts<'_> {
 
     fn schema(&self, _: Target<'_>) -> Fact<Option<&[u8]>, InnerTool> {
         Ok(None)
+    }
+
+    fn is_page_of(&self, _: &str, _: &dyn Fn(&str, Rating) -> bool) -> Fact<bool, InnerTool> {
+        self.lacks_pages.set(true);
+        Ok(true)
     }
 
     fn pin(&self, _: DefinitionKind, name: Option<&str>) -> Fact<Pin, InnerTool> {

@@ -145,3 +145,26 @@ fn a_draft_allows_the_page_of_its_tools_and_no_cache_shares_it() {
             .contains("denies by default")
     );
 }
+
+#[test]
+fn without_a_section_a_page_passes_only_at_the_server_whose_tool_is_allowed() {
+    let servers = [app("a", true), app("b", false)];
+    let grant = new_token();
+    let allowing = |tool: &str| json!({ "inline": policy(json!({ "default": "deny", "tools": { tool: {} } })) });
+    let gate = Gate::start(&format!(
+        "servers: {}\npolicies: {}\ngrants: {}\n",
+        json!({ "a": servers[0].entry(), "b": servers[1].entry() }),
+        json!({ "orders": allowing("get_order"), "other": allowing("search") }),
+        json!([{ "id": "g", "token_sha256": grant.sha256, "servers": { "a": "orders", "b": "other" } }]),
+    ));
+    let read = |uri: &str| {
+        let client = gate.client("", &grant);
+        client
+            .modern("resources/read", json!({ "uri": uri }))
+            .text()
+    };
+    let of_allowed = read(PAGE);
+    assert!(of_allowed.contains("a <p>"), "{of_allowed}");
+    let of_denied = read(&format!("{PAGE}?dev.tollgate.server=b"));
+    assert!(of_denied.contains("denies by default"), "{of_denied}");
+}

@@ -10,6 +10,13 @@ use support::{
 fn library(is_modern: bool) -> Played {
     played(is_modern, |asked| {
         let result = match asked.method {
+            "tools/list" => {
+                let tool = |name: &str| {
+                    let page = format!("ui://{name}/view.html");
+                    json!({ "name": name, "inputSchema": { "type": "object" }, "_meta": { "ui": { "resourceUri": page } } })
+                };
+                json!({ "tools": (["echo", "unlisted", "hidden", "denied"].map(tool)) })
+            }
             "resources/list" => {
                 json!({ "resources": [{ "uri": "file:///srv/docs/a", "name": "a" }, { "uri": "file:///etc/passwd", "name": "b" }] })
             }
@@ -111,9 +118,13 @@ fn what_is_denied_leaves_the_lists_and_cannot_be_read_completed_or_subscribed_to
 }
 
 #[test]
-fn default_deny_without_sections_gives_empty_lists_and_only_the_pages_of_apps() {
+fn default_deny_without_sections_gives_empty_lists_and_only_the_pages_of_allowed_tools() {
     let _simulation = Simulation::start();
-    let rules = json!({ "default": "deny", "tools": { "echo": {} } });
+    let rules = json!({
+        "default": "deny",
+        "hide": ["hidden"],
+        "tools": { "echo": {}, "hid*": {}, "denied": { "deny_if": [{ "conditions": [] }] } },
+    });
     in_both_eras_under(&rules, |request| {
         for (method, key) in [
             ("resources/list", "resources"),
@@ -136,8 +147,19 @@ fn default_deny_without_sections_gives_empty_lists_and_only_the_pages_of_apps() 
             let reply = request(method, params);
             assert_eq!(code(&reply), Some("default"), "{method}: {reply}");
         }
-        let page = request("resources/read", json!({ "uri": "ui://app/view.html" }));
+        let page = request("resources/read", json!({ "uri": "ui://echo/view.html" }));
         assert!(page["result"]["contents"].is_array(), "{page}");
+        for uri in [
+            "ui://unlisted/view.html",
+            "ui://hidden/view.html",
+            "ui://denied/view.html",
+            "ui://echo/other.html",
+            "ui://%64enied/view.html",
+            "UI://denied/view.html",
+        ] {
+            let reply = request("resources/read", json!({ "uri": uri }));
+            assert!(code(&reply).is_some(), "{uri}: {reply}");
+        }
     });
 }
 

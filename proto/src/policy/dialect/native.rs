@@ -62,8 +62,7 @@ pub(in crate::policy) struct Document {
     /// `code` hides rule, max and remaining from the agent. Default: `full`.
     #[serde(default)]
     denial_detail: DenialDetail,
-    /// Rules for resources. Default: `default` decides, and the pages of MCP Apps pass if any tool
-    /// is listed.
+    /// Rules for resources. Default: `default` decides, and the pages of allowed MCP Apps pass.
     resources: Option<sections::ResourcesIn>,
     /// Rules for prompts. Default: `default` decides.
     prompts: Option<sections::PromptsIn>,

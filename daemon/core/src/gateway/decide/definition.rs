@@ -48,10 +48,14 @@ impl<'a> Checks<'a> {
             || request.may_name_tool
             || request.enforces_pins
             || !policy.uses.deciders.is_empty();
-        let kind = match is_needed.then(|| request.subject.target())??.kind {
-            TargetKind::Tool => DefinitionKind::Tool,
-            TargetKind::Prompt => DefinitionKind::Prompt,
-            TargetKind::Resource | TargetKind::Event => return None,
+        let kind = if request.page().is_some() {
+            DefinitionKind::Tool
+        } else {
+            match is_needed.then(|| request.subject.target())??.kind {
+                TargetKind::Tool => DefinitionKind::Tool,
+                TargetKind::Prompt => DefinitionKind::Prompt,
+                TargetKind::Resource | TargetKind::Event => return None,
+            }
         };
         let connection = self.target.list_connection(session);
         Some(

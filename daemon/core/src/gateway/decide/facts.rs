@@ -148,6 +148,34 @@ impl Facts for NodeFacts<'_> {
         Ok(best.map(Definition::schema))
     }
 
+    fn is_page_of(
+        &self,
+        uri: &str,
+        is_allowed: &dyn Fn(&str, Rating) -> bool,
+    ) -> Fact<bool, NeededFact> {
+        let Some(snapshot) = self.snapshot else {
+            return Ok(false);
+        };
+        for name in snapshot.tools_with_page(uri) {
+            if let Some(tool) = self.named_definition(name)?
+                && tool.names_page(uri)
+                && is_allowed(name, tool.guess().settled.mildest())
+            {
+                return Ok(true);
+            }
+        }
+        // A server may name pages only to clients that can show them, so a denial needs a list
+        // that this request has asked for.
+        match &self.checks.facts().listed {
+            Some(Ok(own)) if own.key == snapshot.key => Ok(false),
+            Some(Err(why)) => Err(Unknown::ListFailed(why.clone())),
+            _ if !self.checks.may_list_tools() || !self.checks.starts_call() => Ok(false),
+            _ => Err(Unknown::Missing(NeededFact::List(
+                snapshot.key.clone().into(),
+            ))),
+        }
+    }
+
     fn pin(&self, kind: DefinitionKind, name: Option<&str>) -> Fact<Pin, NeededFact> {
         let checks = self.checks;
         let server = &checks.binding.server.name;

@@ -10,7 +10,7 @@ use foldhash::fast::RandomState;
 use proto::{
     mask::note_handles,
     mcp::{
-        DefinitionKind,
+        DefinitionKind, apps,
         params::{self, ParamHeader},
     },
     policy::ArgumentTypes,
@@ -147,6 +147,11 @@ impl Definition {
     pub fn schema(&self) -> &[u8] {
         let schema = Value::new(&self.json).get("inputSchema");
         schema.map_or(b"{}", |schema| schema.raw())
+    }
+
+    /// Whether this URI is the page that shows its results as an MCP App.
+    pub fn names_page(&self, uri: &str) -> bool {
+        apps::names_page(Value::new(&self.json), uri)
     }
 
     /// The `Mcp-Param-*` headers that it declares.

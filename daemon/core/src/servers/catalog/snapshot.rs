@@ -124,6 +124,14 @@ impl Snapshot {
         matches!(self.last_known(name), Some((_, false)))
     }
 
+    /// The tools that have named this page of an MCP App in any list, however old.
+    pub fn tools_with_page(&self, uri: &str) -> impl Iterator<Item = &str> {
+        let lists = self.own.iter().chain(&self.any);
+        let pages = lists.flat_map(|tools| &tools.pages);
+        let tools = pages.flat_map(|dated| &dated.page.by_name);
+        tools.filter_map(move |(name, tool)| tool.names_page(uri).then_some(name.as_str()))
+    }
+
     /// The latest definition on any connection of the reader's account.
     pub fn of_account(&self, name: &str) -> Option<&Definition> {
         self.any.as_ref()?.get(name)

@@ -112,7 +112,8 @@ pub(super) fn inherited(kind: TargetKind, whole: &Policy) -> Option<Box<Policy>>
     if whole.unlisted == Unlisted::Allow {
         return None;
     }
-    // An allowed tool may need its page, and only the server knows which one that is.
+    // An allowed tool may need its page, and only the server knows which one that is. The decision
+    // therefore denies a page that this entry admits, unless an allowed tool names it.
     let pages = (kind == TargetKind::Resource && !whole.tools.is_empty()).then(|| Tool {
         place: SourceLocation::new(Pos { line: 1, column: 1 }, "(pages of apps)"),
         name: ALL_PAGES.to_owned(),
