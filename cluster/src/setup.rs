@@ -334,15 +334,9 @@ pub fn restore_from(
     };
     // The file is read completely before anything is made from it.
     let bytes = &mut &backup.bytes[..];
-    let (mut machine, about) = snapshot_file::load_from(bytes, bounds).map_err(state)?;
+    let (machine, about) = snapshot_file::load_from(bytes, bounds).map_err(state)?;
     let totals = snapshot_file::load_totals(bytes, &about).map_err(state)?;
-    if let Some(change) = change {
-        let changed = machine.change_offline(change, now.unix_ms);
-        changed.map_err(|refusal| disk::at(file)(std::io::Error::other(refusal.to_string())))?;
-    }
-    let (first, image) = (data.path(FIRST_STATE), machine.image());
-    let about = snapshot_file::SnapshotInfo::new(&image, about.secret);
-    snapshot_file::write_to(&first, &image, &about).map_err(disk::at(&first))?;
+    write_first_state(&data, machine, about.secret, change, now)?;
     let mut identity = Identity::new_cluster(name, address.unwrap_or_default());
     if let Some(secret) = about.secret {
         identity.secret = secret;
@@ -354,18 +348,40 @@ pub fn restore_from(
     Ok((identity, totals))
 }
 
-/// Makes a voter that lost its majority the first node of a new cluster, with everything in its log. The old log is
-/// kept next to the new one.
-pub fn recover(data_dir: &Path, bounds: Bounds, now: Now) -> Result<Identity, SetupError> {
+/// Stores the state with which a new cluster begins. `change` is in it before anybody is served.
+fn write_first_state(
+    data: &DataDir,
+    mut machine: Machine,
+    secret: Option<[u8; 16]>,
+    change: Option<&proto::control::Change>,
+    now: Now,
+) -> Result<(), SetupError> {
+    let first = data.path(FIRST_STATE);
+    if let Some(change) = change {
+        let changed = machine.change_offline(change, now.unix_ms);
+        changed.map_err(|refusal| disk::at(&first)(std::io::Error::other(refusal.to_string())))?;
+    }
+    let image = machine.image();
+    let about = snapshot_file::SnapshotInfo::new(&image, secret);
+    snapshot_file::write_to(&first, &image, &about).map_err(disk::at(&first))?;
+    Ok(())
+}
+
+/// Makes a voter that lost its majority the first node of a new cluster, with everything in its
+/// log and this change of the control plane. The old log is kept next to the new one.
+pub fn recover(
+    data_dir: &Path,
+    bounds: Bounds,
+    change: Option<&proto::control::Change>,
+    now: Now,
+) -> Result<Identity, SetupError> {
     let data = DataDir::open(data_dir)?;
     let former = data.identity()?.filter(|former| former.role == Role::Voter);
     let former = former.ok_or_else(|| SetupError::Nothing(data_dir.to_owned()))?;
-    let first = data.path(FIRST_STATE);
     // An interrupted recovery continues here.
-    if !first.exists() {
+    if !data.path(FIRST_STATE).exists() {
         let machine = replay(&data, &former, bounds)?;
-        let about = snapshot_file::SnapshotInfo::new(&machine.image(), Some(former.secret));
-        snapshot_file::write_to(&first, &machine.image(), &about).map_err(disk::at(&first))?;
+        write_first_state(&data, machine, Some(former.secret), change, now)?;
     }
     for dir in [data.log_dir(), data.snapshot_dir()] {
         if dir.exists() {

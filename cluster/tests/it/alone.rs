@@ -175,7 +175,7 @@ fn a_snapshot_starts_a_new_cluster_in_which_live_windows_are_used_up() {
         assert!(lease(&handle, session, 1, 1).await.verdict.is_err());
         handle.shutdown().await;
         // The same works with what is left of a log.
-        cluster::setup::recover(dir.path(), bounds, now()).unwrap();
+        cluster::setup::recover(dir.path(), bounds, None, now()).unwrap();
         let handle = open(dir.path()).unwrap();
         assert_eq!(handle.secret().0, secret.0);
         let session = begin(&handle).await;

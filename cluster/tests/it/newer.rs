@@ -64,7 +64,7 @@ fn a_newer_snapshot_is_kept_by_a_node_and_refused_as_a_backup() {
         let newer = rehashed(newer);
         fs::write(&snapshot, &newer).unwrap();
         is_called_newer(open(dir.path()).err().unwrap());
-        is_called_newer(setup::recover(dir.path(), Bounds::default(), now()).unwrap_err());
+        is_called_newer(setup::recover(dir.path(), Bounds::default(), None, now()).unwrap_err());
         let empty = tempfile::tempdir().unwrap();
         let restore =
             || setup::restore(empty.path(), &snapshot, "a", None, Bounds::default(), now());
@@ -114,7 +114,7 @@ fn a_newer_log_entry_stops_the_node() {
             is_called_newer(failure.unwrap());
             handle.shutdown().await;
         });
-        is_called_newer(setup::recover(dir.path(), Bounds::default(), now()).unwrap_err());
+        is_called_newer(setup::recover(dir.path(), Bounds::default(), None, now()).unwrap_err());
     }
 }
 

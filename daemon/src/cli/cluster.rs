@@ -129,9 +129,11 @@ enum Command {
     /// Begin a new cluster from what a voter's data directory holds, when more than half of the voters are lost
     ///
     /// What the lost voters had acknowledged and this one had not received is lost, revocations of grants among it:
-    /// choose the voter whose `applied` is highest. Every window that was running counts as used up. The cluster has a
-    /// new id, so that a voter that comes back is rejected; all other nodes join again. The gateway
-    /// must not be running.
+    /// choose the voter whose `applied` is highest. The cluster therefore begins with all calls
+    /// stopped. Repeat the later revocations, and run `tollgate resume all`.
+    ///
+    /// Every window that was running counts as used up. The cluster has a new id, so that a voter
+    /// that comes back is rejected; all other nodes join again. The gateway must not be running.
     Recover {
         /// Confirm that the other voters will not come back
         #[arg(long)]

@@ -79,12 +79,13 @@ pub fn document(stop: &Stop) -> Arc<[u8]> {
         .into()
 }
 
-/// The stop of all calls with which `cluster restore` begins.
-pub fn after_restore() -> Change {
+/// The stop of all calls with which this command begins a cluster from an earlier state, because
+/// that state may lack revocations.
+pub fn of_earlier_state(command: &str) -> Change {
     let stop = Stop {
         target: StopTarget::All,
         issuer: None,
-        reason: "the gateway was restored from a backup, and is being brought up to date"
+        reason: "the gateway was restored to an earlier state, and is being brought up to date"
             .to_owned(),
         by: String::new(),
         since_ms: 0,
@@ -96,12 +97,12 @@ pub fn after_restore() -> Change {
         name: name(&stop.target, None),
         body: Some(document(&stop)),
         expect: None,
-        by: "restore".to_owned(),
+        by: command.to_owned(),
     }
 }
 
-/// Gives a restored node its copy, so that its stops hold even before it has elected itself.
-pub fn write_for_restore(data_dir: &Path, control: &Control) -> io::Result<()> {
+/// Gives such a cluster's node its copy, so that its stops hold even before it has elected itself.
+pub fn write_before_start(data_dir: &Path, control: &Control) -> io::Result<()> {
     write(&data_dir.join(FILE), StoredStop::all(control))
 }
 

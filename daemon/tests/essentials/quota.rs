@@ -21,6 +21,10 @@ fn windows_that_a_recovery_used_up_are_shown_and_opened_before_the_first_call() 
     node.kill();
     node.offline(&["cluster", "recover", "--force"]);
     node.start();
+    assert_eq!(call(&node).denial().as_deref(), Some("stopped"));
+    eventually("it is resumed", || {
+        ask(node.gate(), &["resume", "all"]).status.success()
+    });
 
     let mut text = String::new();
     eventually("the used-up windows are shown", || {

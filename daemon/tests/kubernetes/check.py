@@ -435,6 +435,8 @@ class Check:
         run("kubectl", "rollout", "restart", "deployment/tollgate-clients")
         assert self.settled(3, 2)["cluster"] != self.cluster
         assert "steady" in self.exec(0, "grant", "list")
+        eventually("the former lease clients are forgotten", lambda: not self.status()["led"].get("strays"))
+        self.exec(0, "resume", "all")
         assert self.exhaust("steady") == 0
 
     def the_restore_job_begins_a_stopped_cluster_from_a_backup(self) -> None:

@@ -140,7 +140,13 @@ fn a_single_node_comes_back_from_a_snapshot_or_its_sound_part_and_is_told_what_t
             "{said}"
         );
         let gate = Gate::start(&node.config);
-        eventually("it serves", || status_of(&gate, &late) == 200);
+        let call = || gate.client("s", &late).call("echo", json!({}));
+        eventually("the revived grant is known", || call().status == 200);
+        assert_eq!(call().denial().as_deref(), Some("stopped"));
+        eventually("it is resumed", || {
+            ask(&gate, &["resume", "all"]).status.success()
+        });
+        assert_eq!(call().denial(), None);
         assert_eq!(status_of(&gate, &early), 401);
         said
     };

@@ -235,17 +235,12 @@ pub(super) fn restore(cluster: &ClusterSettings, file: &Path) -> anyhow::Result<
         &cluster.name,
         address,
         Bounds::default(),
-        Some(&stops::after_restore()),
+        Some(&stops::of_earlier_state("restore")),
         clock::now(),
     )?;
     let state = setup::first_state(&cluster.data_dir, Bounds::default())?;
     withdrawals::write_for_restore(&cluster.data_dir, state.control(), clock::now().unix_ms)?;
-    stops::write_for_restore(&cluster.data_dir, state.control())?;
-    began_anew(&identity, &cluster.data_dir, &parts)?;
-    eprintln!(
-        "# No call runs until you have repeated the later changes and run `tollgate resume all`."
-    );
-    Ok(())
+    began_anew(&identity, &cluster.data_dir, &parts)
 }
 
 pub(super) fn recover(cluster: &ClusterSettings, force: bool) -> anyhow::Result<()> {
@@ -262,13 +257,15 @@ pub(super) fn recover(cluster: &ClusterSettings, force: bool) -> anyhow::Result<
         json: false,
         level: "warn".into(),
     })?;
-    let identity = setup::recover(dir, Bounds::default(), clock::now())?;
+    let stop = stops::of_earlier_state("recover");
+    let identity = setup::recover(dir, Bounds::default(), Some(&stop), clock::now())?;
     began_anew(&identity, &cluster.data_dir, &[])
 }
 
-/// Stores the totals of a new cluster that begins with an earlier state, and reports that cluster.
+/// Stores the stops and totals of a new cluster that begins with an earlier state, and reports it.
 fn began_anew(identity: &Identity, dir: &Path, parts: &[Vec<u8>]) -> anyhow::Result<()> {
     let state = setup::first_state(dir, Bounds::default())?;
+    stops::write_before_start(dir, state.control())?;
     let [made, today] = [state.now_ms(), clock::now().unix_ms].map(totals::Day::of);
     totals::restore(dir, parts, made, today).context("the totals of usage cannot be stored")?;
     println!("{}", described(identity));
@@ -278,7 +275,8 @@ fn began_anew(identity: &Identity, dir: &Path, parts: &[Vec<u8>]) -> anyhow::Res
     );
     eprintln!(
         "# Start it with `tollgate serve`. Other nodes join this cluster anew, and people sign in again.\n\
-         # Running windows count as used up, until `tollgate limits reset --all` opens them at their known counts."
+         # Running windows count as used up, until `tollgate limits reset --all` opens them at their known counts.\n\
+         # No call runs until you have repeated the later changes and run `tollgate resume all`."
     );
     Ok(())
 }

@@ -23,16 +23,10 @@ pub(super) fn text(control: &Control, state_ms: u64, now_ms: u64) -> String {
         .take(NAMED_MAX)
         .map(|stop| plain(&stop.target.to_string()))
         .collect();
-    text += &match stops.is_empty() {
-        true => {
-            "# NOTHING IS STOPPED in it: repeat a later `tollgate stop` before you admit traffic.\n"
-                .to_owned()
-        }
-        false => format!(
-            "# These stops are in force, and no later one: {}\n",
-            stops.join(", ")
-        ),
-    };
+    text += &format!(
+        "# These stops are in force, and no later one: {}\n",
+        stops.join(", ")
+    );
     text += "# It lacks later marks, so under rules with `after` every caller counts as marked until it pauses for `marks_last`.\n\
              # `tollgate marks clear --all` ends that.\n\
              # A server that was first listed later has no pins, so its next list is accepted, also under `pin: enforce`.\n";
