@@ -1,5 +1,9 @@
 //! A grant's budget: one or two limits to which the prices of its calls are charged, at all of its
 //! servers (docs/src/budgets.md).
+//!
+//! The ledger has one `max` for all counters of a limit. An exception that gives one person more
+//! than `per_person` therefore adds a limit for the difference, its *extra*. A call is charged to
+//! the person's ordinary share first, and [`Budget::spill`] moves to the extra what does not fit.
 
 use super::{
     decision::{Charges, Code, Denial},
@@ -18,6 +22,9 @@ use std::{fmt, sync::Arc};
 /// Stands for the rule in a budget's denials, and for the server in the labels of its limits.
 pub const BUDGET_RULE: &str = "(budget)";
 
+/// The name of the counter that has what an exception adds to a person's share.
+const EXTRA: &str = "extra";
+
 /// A budget as it is written, in millionths.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BudgetTerms {
@@ -32,6 +39,11 @@ pub struct Budget {
     /// All callers of the grant share this limit's one counter, whose scope's value is `grant`.
     pub whole: Option<Arc<Limit>>,
     pub per_person: Option<Arc<Limit>>,
+    /// An exception's extra. If its amount is less than `per_person`, or the grant has none, this
+    /// is instead a further limit that each call is charged to.
+    pub of_exception: Option<Arc<Limit>>,
+    generation: u64,
+    window: Window,
     secret: HashKey,
 }
 
@@ -39,49 +51,105 @@ impl Budget {
     /// A `generation` tells the grant from deleted ones with its id. Neither the grant's servers
     /// nor the amounts are part of the limits' identities, so changing them keeps the count.
     pub fn new(grant: &str, generation: Option<u64>, terms: BudgetTerms, secret: &HashKey) -> Self {
-        let limit = |counter: &str, scope: Scope, max: u64| {
-            let parts = IdentityParts {
-                server: BUDGET_RULE,
-                policy: grant,
-                tool: &generation.unwrap_or(0).to_string(),
-                counter,
-                scope,
-                window: Some(terms.window),
-                scale: Scale::Micro,
-                shadow: false,
-            };
-            Arc::new(Limit {
-                identity: parts.hash(secret),
-                label: format!("{BUDGET_RULE}/{grant}/{counter}").into(),
-                rule: BUDGET_RULE.into(),
-                kind: Kind::Rate(terms.window),
-                scope,
-                scale: Scale::Micro,
-                max,
-                on_deny: None,
-                on_unreachable: OnUnreachable::Deny,
-                refund_on: RefundOn::default(),
-                // An agent that retries at a throttled server must not spend the budget.
-                refund_max: u64::MAX,
-                counts_only: false,
-                has_key: false,
-                counts_equal_calls: false,
-                is_read: false,
-                wait_ms: 0,
-            })
-        };
-        Self {
+        let empty = Self {
             grant: grant.into(),
+            whole: None,
+            per_person: None,
+            of_exception: None,
+            generation: generation.unwrap_or(0),
+            window: terms.window,
+            secret: secret.clone(),
+        };
+        let limit = |counter, scope, max| empty.limit(counter, [grant, counter], scope, max);
+        Self {
             whole: terms.max.map(|max| limit("max", Scope::All, max)),
             per_person: terms
                 .per_person
                 .map(|max| limit("per_person", Scope::Caller, max)),
-            secret: secret.clone(),
+            ..empty
         }
     }
 
+    /// The budget of the person with this subject, to whom an exception gives `amount` in all. The
+    /// exception's id is only in the label, so that a later exception goes on with the count.
+    pub fn with_exception(mut self, id: &str, subject: &str, amount: u64) -> Self {
+        let share = self.per_person.as_ref().map(|limit| limit.max);
+        let (name, max) = match share.and_then(|share| amount.checked_sub(share)) {
+            Some(0) => return self,
+            Some(difference) => (EXTRA, difference),
+            None => ("per_person", amount),
+        };
+        let counter = format!("{name} of {subject}");
+        self.of_exception = Some(self.limit(&counter, [id, name], Scope::Caller, max));
+        self
+    }
+
+    fn limit(&self, counter: &str, [owner, name]: [&str; 2], scope: Scope, max: u64) -> Arc<Limit> {
+        let parts = IdentityParts {
+            server: BUDGET_RULE,
+            policy: &self.grant,
+            tool: &self.generation.to_string(),
+            counter,
+            scope,
+            window: Some(self.window),
+            scale: Scale::Micro,
+            shadow: false,
+        };
+        Arc::new(Limit {
+            identity: parts.hash(&self.secret),
+            label: format!("{BUDGET_RULE}/{owner}/{name}").into(),
+            rule: BUDGET_RULE.into(),
+            kind: Kind::Rate(self.window),
+            scope,
+            scale: Scale::Micro,
+            max,
+            on_deny: None,
+            on_unreachable: OnUnreachable::Deny,
+            refund_on: RefundOn::default(),
+            // An agent that retries at a throttled server must not spend the budget.
+            refund_max: u64::MAX,
+            counts_only: false,
+            has_key: false,
+            counts_equal_calls: false,
+            is_read: false,
+            wait_ms: 0,
+        })
+    }
+
+    /// The limits that a call's whole cost must fit, each with the extra that adds to it.
+    pub fn bounds(&self) -> impl Iterator<Item = (&Arc<Limit>, Option<&Arc<Limit>>)> {
+        let (extra, further) = match &self.of_exception {
+            Some(limit) if Self::is_extra(&limit.label) => (Some(limit), None),
+            other => (None, other.as_ref()),
+        };
+        let share = self.per_person.iter().map(move |share| (share, extra));
+        let others = further.into_iter().chain(&self.whole);
+        share.chain(others.map(|limit| (limit, None)))
+    }
+
     pub fn limits(&self) -> impl Iterator<Item = &Arc<Limit>> {
-        self.per_person.iter().chain(&self.whole)
+        let personal = self.per_person.iter().chain(&self.of_exception);
+        personal.chain(&self.whole)
+    }
+
+    /// Whether a limit with this label is what an exception adds to a person's share.
+    pub fn is_extra(label: &str) -> bool {
+        Self::grant_of(label).is_some() && label.rsplit('/').next() == Some(EXTRA)
+    }
+
+    /// Moves to a person's extra what their share, which has only `remaining`, has no room for.
+    /// Returns `false` if the charge at `index` is no share with an extra.
+    #[cold]
+    pub fn spill(charges: &mut [Charge<'_>], index: usize, remaining: u64) -> bool {
+        let Some([share, extra, ..]) = charges.get_mut(index..) else {
+            return false;
+        };
+        let spills = Self::is_extra(&extra.limit.label) && remaining < share.amount;
+        if spills {
+            extra.amount += share.amount - remaining;
+            share.amount = remaining;
+        }
+        spills
     }
 
     /// The grant whose budget has a limit with this label.
@@ -114,11 +182,18 @@ impl Budget {
         cost: u64,
         charges: &mut Charges<'a>,
     ) -> Result<(), Denial<'a>> {
-        if let Some(limit) = self.limits().find(|limit| cost > limit.max) {
-            let message = format!("This call costs more than all of {}", name(limit));
-            return Err(Denial::new(Code::Limit, BUDGET_RULE, message));
+        for (limit, extra) in self.bounds() {
+            if cost > limit.max + extra.map_or(0, |extra| extra.max) {
+                let message = format!("This call costs more than all of {}", name(limit));
+                return Err(Denial::new(Code::Limit, BUDGET_RULE, message));
+            }
         }
-        charges.extend(self.limits().map(|limit| self.charge(limit, caller, cost)));
+        for (limit, extra) in self.bounds() {
+            let fitting = cost.min(limit.max);
+            charges.push(self.charge(limit, caller, fitting));
+            charges.extend(extra.map(|extra| self.charge(extra, caller, cost - fitting)));
+        }
+        // The order is stable, so an extra stays directly behind its share.
         charges.sort_by_key(narrowness);
         Ok(())
     }

@@ -108,8 +108,10 @@ impl Resources {
                 .iter()
                 .filter_map(|key| Some((*key, &**grants.get(key)?)))
         };
+        let now_ms = clock::now().unix_ms;
+        // An expired exception in a file may have to make room for a stored one.
         let mut exceptions = in_order()
-            .filter(|(_, grant)| grant.origin == origin)
+            .filter(|(_, grant)| grant.origin == origin || !grant.lives(now_ms))
             .filter_map(|(key, grant)| Some((key, grant, grant.terms.exception.as_deref()?)))
             .peekable();
         if exceptions.peek().is_none() {
@@ -122,7 +124,6 @@ impl Resources {
             by_id.entry(&grant.id).or_insert((place, grant));
             places.insert(key, (place, 1));
         }
-        let now_ms = clock::now().unix_ms;
         let mut firsts = HashMap::new();
         for (_, grant) in in_order().filter(|(_, grant)| grant.lives(now_ms) && !grant.barred) {
             if let Some(scope) = person_and_grant(grant) {
@@ -150,6 +151,10 @@ impl Resources {
                 }
                 Err(why) => {
                     whole.barred = true;
+                    // A person's exceptions share a limit, whose `max` only one of them may define.
+                    for binding in Arc::make_mut(&mut whole.servers).values_mut() {
+                        binding.budget = None;
+                    }
                     reasons.push(why);
                 }
             }
@@ -180,15 +185,19 @@ impl Resources {
         }
         let terms = budget_terms(exception, extended.terms.budget);
         let budget = terms.map(|terms| {
-            let budget_of = |owner: &Grant| {
-                Budget::new(&owner.id, owner.generation, terms, &self.compile.secret)
+            let of_team = BudgetTerms {
+                per_person: extended.terms.budget.and_then(|terms| terms.per_person),
+                ..terms
             };
-            let mut budget = budget_of(extended);
-            // The ledger has one amount for each limit, so another amount needs a limit of its own.
-            if exception.per_person.is_some() {
-                budget.per_person = budget_of(grant).per_person;
-            }
-            Arc::new(budget)
+            let secret = &self.compile.secret;
+            let budget = Budget::new(&extended.id, extended.generation, of_team, secret);
+            let subject = person_and_grant(grant).and_then(|(subjects, _)| subjects.first());
+            Arc::new(match exception.per_person {
+                Some(amount) => {
+                    budget.with_exception(&grant.id, subject.map_or("", String::as_str), amount)
+                }
+                None => budget,
+            })
         });
         for binding in Arc::make_mut(&mut grant.servers).values_mut() {
             binding.budget.clone_from(&budget);

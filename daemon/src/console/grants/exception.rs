@@ -197,7 +197,7 @@ async fn page(visit: &Visit, found: &PersonDetails, form: &Form, problems: &Prob
                     (field("policy", "Policy there", &form.policy).optional().select(&options(Some("None"), &policies)))
                 }
                 (field("per_person", "Their own budget", &form.per_person).optional().placeholder("unchanged")
-                    .hint("They can spend this while the exception lasts, on top of what they spend before and after it."))
+                    .hint("This takes the place of their share of the team's budget."))
                 @if !liftable.is_empty() {
                     (field("lifts", "Restriction to lift", &form.lifts).optional().select(&options(Some("None"), &liftable)))
                 }

@@ -175,8 +175,8 @@ fn is_exception(grant: &Value) -> bool {
     grant["extends"].is_string()
 }
 
-/// The differences of a grant that is an exception on one side, or on both. Even a lower amount or
-/// an earlier end may allow more, because the person then spends from another counter.
+/// The differences of a grant that is an exception on one side, or on both. Even an earlier end
+/// may allow more, because the extended grant can have a larger amount or a looser policy.
 fn of_exception(was: Option<Value>, is: Option<Value>) -> Vec<Difference> {
     let Some(is) = is else {
         let end = was.as_ref().and_then(|was| was["expires"].as_str());

@@ -9,7 +9,10 @@ use support::{
     issuer::{Issuer, changed},
     operator::Operator,
     setups::{
+        company::person,
+        own_tokens::{Browser, Tokens},
         sign_in::{allowed, client, config, start},
+        single_sign_on::{assertion, present},
         stored::assert_has,
     },
     *,
@@ -112,6 +115,60 @@ fn without_an_amount_of_its_own_it_shares_the_persons_counter_of_the_team() {
     assert_eq!(spends("s", 1), 1);
     company.says(&format!("{LAUNCH} --server t=open"));
     assert_eq!(spends("t", 5), 1);
+}
+
+#[test]
+fn its_amount_is_all_that_the_person_spends_in_the_window() {
+    let company = Company::start(&json!([team()]));
+    let spends = |calls| allowed(&company.client("ana", &["design"], "s"), PRICED, calls);
+    let add = |amount| company.says(&format!("{LAUNCH} --budget-per-person {amount}"));
+    assert_eq!(spends(1), 1);
+    add(4);
+    assert_eq!(spends(2), 2);
+    company.says("grant delete launch");
+    assert_eq!(spends(2), 0, "the team's share is spent");
+    add(4);
+    assert_eq!(spends(3), 1, "a later exception goes on with the count");
+    company.says("grant set launch --budget-per-person 5");
+    assert_eq!(spends(3), 1);
+    assert_has(
+        company.says("limits show"),
+        &["(budget)/design/per_person", "(budget)/launch/extra"],
+    );
+}
+
+#[test]
+fn a_smaller_amount_than_the_teams_still_counts_towards_that() {
+    let company = Company::start(&json!([team()]));
+    let spends = |calls| allowed(&company.client("ana", &["design"], "s"), PRICED, calls);
+    company.says(&format!("{LAUNCH} --budget-per-person 1"));
+    assert_eq!(spends(3), 1);
+    company.says("grant delete launch");
+    assert_eq!(spends(3), 1);
+}
+
+#[test]
+fn a_call_is_paid_from_both_counters_and_the_person_is_shown_their_sum() {
+    let mut company = setups::company::Company::default();
+    let mut design = team();
+    design["budget"]["per_person"] = json!(1.5);
+    company.grants = json!([design, launch(&json!({ "budget": { "per_person": 3.25 } }))]);
+    let url = format!(r#""url":"{}""#, company.server.url());
+    let priced = format!(r#"{url},"prices":{{"{PRICED}":1}}"#);
+    let gate = start(&company.config().replace(&url, &priced));
+    let ana = person("ana", &["design"]);
+    let asserted = assertion(&company.issuer, &ana);
+    let token = Tokens::of(&present(gate.address, &asserted, &json!({}))).access;
+    let client = client(&gate, "/mcp/s", &token);
+    assert_eq!(allowed(&client, PRICED, 5), 3);
+    assert_has(
+        client.call(PRICED, json!({})).text(),
+        &["3.25", "0.25", "your own budget"],
+    );
+    let mut browser = Browser::at(gate.address);
+    let page = company.open_connect(&mut browser, &company.is_at_provider(&ana));
+    assert_has(page.text(), &["<strong>0.25</strong>", "left of 3.25"]);
+    assert_eq!(page.text().matches("Your budget in").count(), 1);
 }
 
 #[test]
@@ -306,7 +363,6 @@ fn a_comparison_calls_an_exception_and_each_change_of_it_widening() {
             with(json!({ "lifts": ["contractors"] })),
             "`lifts` gains",
         ),
-        // Even a lower amount than the team's is a new counter.
         (
             &with(json!({})),
             with(json!({ "budget": { "per_person": 1 } })),

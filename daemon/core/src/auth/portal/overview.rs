@@ -31,6 +31,8 @@ const EXCHANGE_WAIT: Duration = Duration::from_secs(5);
 /// A limit that the person's calls are charged to.
 struct Allowance<'a> {
     limit: &'a Limit,
+    /// What an exception adds to it.
+    extra: Option<&'a Limit>,
     window: Window,
     title: String,
     /// What stands for the person, or for all who share the limit, in its counter's key.
@@ -140,11 +142,9 @@ impl<'a> Portal<'a> {
                 .chain([grant]);
             let policies = grants.filter_map(|grant| grant.servers.get(server)?.policy.as_ref());
             if let Some(budget) = &binding.budget {
-                all.extend(
-                    budget
-                        .limits()
-                        .filter_map(|limit| Allowance::of_budget(budget, limit, &person)),
-                );
+                all.extend(budget.bounds().filter_map(|(limit, extra)| {
+                    Allowance::of_budget(budget, limit, extra.map(Arc::as_ref), &person)
+                }));
             }
             // A policy with `denial_detail: code` keeps its limits from its callers.
             for policy in policies.filter(|policy| !policy.hides_detail()) {
@@ -158,24 +158,26 @@ impl<'a> Portal<'a> {
         all
     }
 
-    async fn allowance_row(self, allowance: &Allowance<'_>) -> Markup {
-        let Allowance { limit, window, .. } = *allowance;
+    /// What is left of one counter. `None`: it cannot be read now.
+    async fn left(self, limit: &Limit, owner: &str) -> Option<u64> {
+        let key = counter_key(&self.cluster.secret(), limit.identity, owner, None);
         let query = Counters {
-            key: Some(counter_key(
-                &self.cluster.secret(),
-                limit.identity,
-                &allowance.owner,
-                None,
-            )),
+            key: Some(key),
             most: 1,
             ..Counters::default()
         };
-        let left = self.cluster.counters(query).await.ok().map(|(rows, ..)| {
-            let gone = rows.first().map_or(0, |row| row.spent() + row.lost);
-            limit
-                .max
-                .saturating_sub(u64::try_from(gone).unwrap_or(u64::MAX))
-        });
+        let (rows, ..) = self.cluster.counters(query).await.ok()?;
+        let gone = rows.first().map_or(0, |row| row.spent() + row.lost);
+        let gone = u64::try_from(gone).unwrap_or(u64::MAX);
+        Some(limit.max.saturating_sub(gone))
+    }
+
+    async fn allowance_row(self, allowance: &Allowance<'_>) -> Markup {
+        let Allowance { limit, window, .. } = *allowance;
+        let parts = || [limit].into_iter().chain(allowance.extra);
+        let max: u64 = parts().map(|part| part.max).sum();
+        let rests = join_all(parts().map(|part| self.left(part, &allowance.owner))).await;
+        let left: Option<u64> = rests.into_iter().sum();
         let end = rfc3339(window.bounds_ms(window.id(clock::now().unix_ms)).1);
         html! {
             li {
@@ -187,7 +189,7 @@ impl<'a> Portal<'a> {
                     }
                 }
                 @match left {
-                    Some(left) => span { strong { (limit.scale.show(left)) } span.note { "left of " (limit.scale.show(limit.max)) } },
+                    Some(left) => span { strong { (limit.scale.show(left)) } span.note { "left of " (limit.scale.show(max)) } },
                     None => span.note { "not known now" },
                 }
             }
@@ -306,7 +308,12 @@ impl<'a> Portal<'a> {
 }
 
 impl<'a> Allowance<'a> {
-    fn of_budget(budget: &Budget, limit: &'a Limit, person: &str) -> Option<Self> {
+    fn of_budget(
+        budget: &Budget,
+        limit: &'a Limit,
+        extra: Option<&'a Limit>,
+        person: &str,
+    ) -> Option<Self> {
         let Kind::Rate(window) = limit.kind else {
             return None;
         };
@@ -318,8 +325,9 @@ impl<'a> Allowance<'a> {
         };
         Some(Self {
             limit,
+            extra,
             window,
-            title: format!("{whose} {}", budget.grant),
+            title: format!("{whose} {}", Budget::grant_of(&limit.label)?),
             owner: if is_shared { &budget.grant } else { person }.to_owned(),
             is_shared,
         })
@@ -352,6 +360,7 @@ impl<'a> Allowance<'a> {
         };
         Some(Self {
             limit,
+            extra: None,
             window,
             title: format!("{what} at {place}"),
             is_shared: owner != person,
