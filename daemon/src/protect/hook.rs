@@ -161,12 +161,10 @@ fn answer_to(report: &Report<'_>, phase: Phase, hold: Duration) -> anyhow::Resul
                     Ok(Some(answer::denial(&why)))
                 }
                 Judgement::Admit(admission) => {
-                    let changed = admission.arguments.as_ref().map(Value::to_string);
-                    let arguments = changed.as_deref().unwrap_or(report.arguments.get());
-                    note.add_receipt(admission.receipt.clone(), arguments.as_bytes());
+                    note.add_receipt(admission.receipt, report.arguments.get().as_bytes());
                     note.state = Some(state);
                     file.and_then(|file| file.leave(&note));
-                    Ok(answer::admitting(client, admission))
+                    Ok(admission.question.as_deref().map(answer::asking))
                 }
             }
         }

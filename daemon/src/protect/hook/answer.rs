@@ -1,9 +1,6 @@
 //! What the hook prints. It never tells Claude Code "allow", which would skip its own question.
 
-use crate::{
-    client_files::hooks::{HookClient, Phase, ResultForm},
-    wrap::hook::Admission,
-};
+use crate::client_files::hooks::{HookClient, Phase, ResultForm};
 use proto::printable;
 use serde_json::{Value, json};
 
@@ -17,22 +14,11 @@ pub(crate) struct Answer {
     pub objection: Option<String>,
 }
 
-pub(super) fn admitting(client: HookClient, admission: Admission) -> Option<Answer> {
-    let mut json = match (&admission.question, &admission.arguments) {
-        (None, None) => return None,
-        (Some(question), _) => decision("ask", question),
-        (None, Some(_)) if client.habits().needs_allow_for_input => {
-            decision("allow", "Tollgate has changed the arguments")
-        }
-        (None, Some(_)) => json!({ "hookSpecificOutput": { "hookEventName": "PreToolUse" } }),
-    };
-    if let Some(arguments) = admission.arguments {
-        json["hookSpecificOutput"]["updatedInput"] = arguments;
-    }
-    Some(Answer {
-        json,
+pub(super) fn asking(question: &str) -> Answer {
+    Answer {
+        json: decision("ask", question),
         objection: None,
-    })
+    }
 }
 
 pub(super) fn denial(why: &str) -> Answer {

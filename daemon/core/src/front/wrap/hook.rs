@@ -61,8 +61,6 @@ pub struct ReportedCall<'a> {
 pub struct Admission {
     /// Its user must agree to this first.
     pub question: Option<String>,
-    /// Set if `set` or a mask has changed them.
-    pub arguments: Option<Value>,
     pub receipt: HookReceipt,
 }
 
@@ -94,7 +92,7 @@ async fn converse(
         remember(&rules.pins, &list).await?;
     }
     let (own_end, other_end) = duplex(PIPE_BYTES);
-    let admitted = Rc::new(Cell::new(None));
+    let admitted = Rc::new(Cell::new(false));
     spawn_local(stand_in(other_end, list, admitted.clone()));
     let (output, input) = split(own_end);
     let server = AttachedCommand::new(input, &command_bounds());
@@ -147,17 +145,9 @@ async fn converse(
         }
     };
     front.replied().await;
-    if let Some(forwarded) = admitted.take() {
-        let mut receipt = crate::lock(&gateway.client.issued).clone();
-        receipt.has_new_arguments = call.precedes_wrap && forwarded != sent.as_bytes();
-        let arguments = receipt
-            .has_new_arguments
-            .then(|| serde_json::from_slice(&forwarded));
-        return Ok(Judgement::Admit(Admission {
-            question,
-            arguments: arguments.transpose()?,
-            receipt,
-        }));
+    if admitted.get() {
+        let receipt = crate::lock(&gateway.client.issued).clone();
+        return Ok(Judgement::Admit(Admission { question, receipt }));
     }
     let of_tool = response["result"]["content"][0]["text"].as_str();
     let why = of_tool.or(response["error"]["message"].as_str());
@@ -166,8 +156,8 @@ async fn converse(
     ))
 }
 
-/// `admitted` gets the arguments of a call that arrives.
-async fn stand_in(pipe: DuplexStream, list: String, admitted: Rc<Cell<Option<Vec<u8>>>>) {
+/// `admitted` is set when a call arrives.
+async fn stand_in(pipe: DuplexStream, list: String, admitted: Rc<Cell<bool>>) {
     let hello = json!({ "protocolVersion": mcp::LEGACY[0], "capabilities": { "tools": {} } });
     let (input, mut output) = split(pipe);
     let mut lines = BufReader::new(input).split(b'\n');
@@ -180,8 +170,7 @@ async fn stand_in(pipe: DuplexStream, list: String, admitted: Rc<Cell<Option<Vec
             Some("initialize") => hello.to_string(),
             Some("tools/list") => list.clone(),
             Some("tools/call") => {
-                let params = request.child("params");
-                admitted.set(Some(params.get("arguments").unwrap_or(b"{}").to_vec()));
+                admitted.set(true);
                 json!({ "content": [] }).to_string()
             }
             Some(_) | None => continue,

@@ -59,7 +59,7 @@ pub struct SoleClient {
     pub passes_any_notification: bool,
     /// The client makes the call by itself. The gateway only judges it, and sees no result.
     pub is_hook: bool,
-    /// Under the hook: a `wrap` is expected to get the call, so its arguments may be changed.
+    /// Under the hook: a `wrap` is expected to get the call.
     pub precedes_wrap: bool,
     /// Under the hook: what its call has been charged and asked.
     pub issued: Mutex<HookReceipt>,
