@@ -6,6 +6,9 @@
 use super::{Accepted, Claims, Refusal, claims::WITHHELD, quoted};
 use serde_json::Value;
 
+/// Lists the claims that a record leaves out. They are not withheld, because a revocation of any
+/// subject looks in a person's address too, and would then shut everybody out.
+const HIDDEN: &str = "_hidden_claims";
 /// Stands among the withheld claims for all that are absent.
 const ANY: &str = "*";
 /// The mark of a claim that is withheld only until the record is read.
@@ -59,6 +62,20 @@ impl Claims {
         self.0
             .get(WITHHELD)
             .is_some_and(|marks| marks.get(ANY).is_some())
+    }
+
+    /// Says that the person has these claims, which their record leaves out to keep no names.
+    pub fn hide(&mut self, names: Vec<String>) {
+        if !names.is_empty() {
+            self.0.insert(HIDDEN.to_owned(), names.into());
+        }
+    }
+
+    /// Those of the [hidden](Self::hide) claims that the assertion lacks too.
+    pub fn hidden(&self) -> impl Iterator<Item = &str> {
+        let names = self.0.get(HIDDEN).and_then(Value::as_array);
+        let names = names.into_iter().flatten().filter_map(Value::as_str);
+        names.filter(|name| self.lacks(name))
     }
 
     /// Adds what the assertion lacks. What either of the two withholds stays withheld.

@@ -134,6 +134,7 @@ impl Who {
                 || is_revoked
                     && !self.is_exact(claim)
                     && readings::revoked_claims(claim).any(|name| claims.withholds(name))
+                || is_revoked && claims.hidden().any(|name| self.needs(claim, name))
         };
         let withheld = self.claims().find(|claim| is_withheld(claim))?;
         let is_undecided = if is_revoked {
@@ -142,6 +143,20 @@ impl Who {
             !self.matches(claims) && self.fit_assuming(claims, is_withheld) == Fit::Yes
         };
         is_undecided.then_some(withheld)
+    }
+
+    /// Whether a revocation or a restriction with this `who` needs the naming claim `name`.
+    pub fn needs_name(&self, name: &str) -> bool {
+        self.claims().any(|claim| self.needs(claim, name))
+    }
+
+    /// A line needs its own claim, and each other one in which its address may stand.
+    fn needs(&self, claim: &str, name: &str) -> bool {
+        let has_address = self.values(claim).iter().any(|value| value.contains('@'));
+        claim == name
+            || has_address
+                && !self.is_exact(claim)
+                && readings::revoked_claims(claim).any(|looked| looked == name)
     }
 
     fn fit_assuming(&self, claims: &Claims, is_assumed: impl Fn(&str) -> bool) -> Fit<'_> {

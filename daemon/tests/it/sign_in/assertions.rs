@@ -188,6 +188,37 @@ fn the_record_completes_an_assertion_for_a_day_and_an_ended_one_stays_ended() {
 }
 
 #[test]
+fn a_revocation_by_address_holds_although_the_record_keeps_no_names() {
+    for claim in ["email", "sub"] {
+        let mut company = without_revocations();
+        company.auth["names"] = false.into();
+        let gate = start(&company.config());
+        let visit = |name| {
+            let id_token = company.is_at_provider(&person(name, &["staff"]));
+            company.open_connect(&mut Browser::at(gate.address), &id_token);
+        };
+        let revoke = |who: &str| done(&gate, &["grant", "revoke", "--who", who]);
+        visit("ana");
+        visit("ben");
+        let anas = token(&company, &gate, &json!({}));
+        revoke("sub=cy");
+        assert_eq!(echo(&gate, &anas).status, 200);
+
+        revoke(&format!("{claim}=ana@example.com"));
+        assert_eq!(echo(&gate, &anas).status, 403, "{claim}");
+        let ask = |name| {
+            let asserted = assertion(&company.issuer, &json!({ "sub": name }));
+            present(gate.address, &asserted, &json!({}))
+        };
+        assert_has(ask("ben").text(), &["invalid_grant", "/connect"]);
+        visit("ana");
+        visit("ben");
+        assert_eq!(error(&ask("ana")), "invalid_grant");
+        assert_eq!(echo(&gate, &Tokens::of(&ask("ben")).access).status, 200);
+    }
+}
+
+#[test]
 fn a_stop_a_sign_out_and_an_offboarding_end_its_tokens_and_refuse_earlier_assertions() {
     let company = Company::default();
     let gate = start(&company.config());

@@ -97,6 +97,22 @@ fn a_server_that_is_added_later_renews_the_providers_token_and_the_client_stays_
 }
 
 #[test]
+fn a_token_for_an_assertion_is_no_connected_account() {
+    let mut federation = Federation::default();
+    let (gate, _, tokens) = signed_in(&federation);
+    assert_eq!(call(&gate, "t", &tokens.access).status, 200);
+    federation.servers["t"]["oauth"] = "person".into();
+    gate.rewrite(&federation.config());
+    done(&gate, &["reload"]);
+    call(&gate, "t", &tokens.access);
+    assert_eq!(federation.vendor.recorder().count("echo"), 1);
+    assert_has(
+        done(&gate, &["server", "connections", "t"]),
+        &["`oauth` has changed"],
+    );
+}
+
+#[test]
 fn without_an_id_token_after_a_refresh_the_refresh_token_stands_for_the_person() {
     let mut federation = Federation::default();
     federation.servers["t"]["oauth"] = "person".into();

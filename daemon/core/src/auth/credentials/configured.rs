@@ -51,7 +51,9 @@ impl Terms {
     /// Why the configuration rules these terms out.
     pub fn conflict(&self, oauth: &OAuth) -> Option<String> {
         let is_own_client = self.client.is_registered || self.client.id.starts_with("https://");
-        let key = if oauth
+        let key = if self.is_asserted != (oauth.mode == OAuthMode::IdJag) {
+            "oauth"
+        } else if oauth
             .issuer
             .as_ref()
             .is_some_and(|issuer| !is_same_issuer(issuer, &self.issuer))

@@ -13,7 +13,7 @@ use crate::{
     },
     base::{
         bounds::Bounds,
-        view::{HttpTarget, OAuth},
+        view::{HttpTarget, OAuth, OAuthMode},
     },
     net::{
         fetch::{Fetcher, Request},
@@ -276,6 +276,7 @@ impl Provider {
             resource: oauth.params.get("resource").unwrap_or(usual).to_owned(),
             scopes,
             scope_basis: scope_basis(oauth),
+            is_asserted: oauth.mode == OAuthMode::IdJag,
         }
     }
 }

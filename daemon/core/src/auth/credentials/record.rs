@@ -128,6 +128,9 @@ pub(super) struct Terms {
     /// The settings under which they were asked for.
     #[serde(default)]
     pub scope_basis: String,
+    /// The token is given for an assertion, and not after its holder's own sign-in.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_asserted: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -163,7 +163,9 @@ impl Identities {
             if let Some(until_ms) = Box::pin(restoring).await {
                 checked_until_ms = checked_until_ms.min(until_ms).min(at_ms + COMPLETED_MS);
             }
-            if token.claims.is_shortened() || token.claims.needs_record() {
+            // The record gets a hidden claim at the first sign-in after a revocation needs it.
+            let has_hidden = token.claims.hidden().next().is_some();
+            if token.claims.is_shortened() || token.claims.needs_record() || has_hidden {
                 checked_until_ms = checked_until_ms.min(at_ms + RECORD_PAUSE_MS);
             }
         }

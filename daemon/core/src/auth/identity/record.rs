@@ -87,6 +87,9 @@ pub struct DashboardSession {
 struct DatedClaims {
     at_ms: u64,
     claims: Claims,
+    /// The names of the person's claims that `auth.names: false` has kept out.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    hidden: Vec<String>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -144,8 +147,11 @@ impl Sighting {
             .issuer(&identity.issuer)
             .is_none_or(|issuer| issuer.shows_names);
         let is_asked = |name: &&str| {
-            let mut whos = view.with_who().flat_map(|grant| &grant.who);
-            whos.any(|who| !who.values(name).is_empty())
+            view.with_who().any(|grant| {
+                let denies = grant.revoked || grant.terms.restricts;
+                let mut who = grant.who.iter();
+                who.any(|who| !who.values(name).is_empty() || denies && who.needs_name(name))
+            })
         };
         Self {
             identity: identity.clone(),
@@ -272,7 +278,8 @@ impl Listed {
 
     /// Those claims as the provider has given them, and their date.
     pub(super) fn vouched(&self, auth: &Auth) -> Option<(Claims, u64)> {
-        let dated = self.unpack(auth)?.0.of_sign_in?;
+        let mut dated = self.unpack(auth)?.0.of_sign_in?;
+        dated.claims.hide(dated.hidden);
         Some((dated.claims, dated.at_ms))
     }
 
@@ -317,9 +324,11 @@ impl Listed {
         let is_due = *at_ms >= self.seen_ms.saturating_add(DAY_MS);
         let mut next = self.clone();
         let mut known = before.clone();
-        let claims = identity
-            .claims()
-            .without(|name| sighting.hidden.contains(&name));
+        let claims = identity.claims();
+        let hidden = sighting.hidden.iter().copied();
+        let hidden = hidden.filter(|name| claims.get(name).is_some());
+        let hidden: Vec<_> = hidden.map(str::to_owned).collect();
+        let claims = claims.without(|name| sighting.hidden.contains(&name));
         let (slot, dated_ms, pause_ms) = match &sighting.source {
             Source::Session(session) => {
                 next.sessions
@@ -356,13 +365,14 @@ impl Listed {
                 DAY_MS
             };
             let is_kept = |kept: &DatedClaims| {
-                let is_same = kept.claims == claims;
+                let is_same = kept.claims == claims && kept.hidden == hidden;
                 dated_ms < kept.at_ms + if is_same { unchanged_ms } else { pause_ms }
             };
             if is_due || !slot.as_ref().is_some_and(is_kept) {
                 *slot = Some(DatedClaims {
                     at_ms: dated_ms,
                     claims,
+                    hidden,
                 });
             }
         }

@@ -196,17 +196,17 @@ impl Endpoint<'_> {
             ));
         }
         let mut objection = self.check_access(&identity).err();
-        if self.view.undecided(&identity, None, 0).is_some() {
+        let is_undecided = self.view.undecided(&identity, None, 0).is_some();
+        if is_undecided {
             objection.get_or_insert("a revocation depends on a claim that is not known.".into());
         }
+        let lacks_claims = is_undecided || completed.claims.needs_record();
         match objection {
             None => Ok(Arc::new(identity)),
-            Some(why) if completed.claims.needs_record() && !self.view.is_revoked(&identity) => {
-                Err(invalid(format!(
-                    "{why} The gateway knows only the claims in the assertion: sign in at {}/connect, and try again.",
-                    self.visit.base
-                )))
-            }
+            Some(why) if lacks_claims && !self.view.is_revoked(&identity) => Err(invalid(format!(
+                "{why} The gateway knows only the claims in the assertion: sign in at {}/connect, and try again.",
+                self.visit.base
+            ))),
             Some(why) => Err(invalid(why)),
         }
     }
