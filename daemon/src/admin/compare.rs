@@ -66,7 +66,7 @@ pub(super) async fn compare(
         let mut warnings = BTreeSet::new();
         if let (Some(view), Some((_, new))) = (&view, &new) {
             warnings.extend(view.unknown_approvers_of(&name, new.approvers()));
-            warnings.extend(view.unknown_outsiders(&name, new));
+            warnings.extend(view.unknown_outsiders(&name, &new.uses));
         }
         let [old_revision, new_revision] =
             [old, new].map(|read| Some(read?.1.revision.to_string()));

@@ -38,6 +38,7 @@ pub(super) fn sentence(code: &str, rule: &str) -> String {
             "Its text could not be scanned."
         }
         ("undecided", _) => "A decision server did not answer.",
+        ("unsent", _) => "Its client gave up before it was sent.",
         ("stopped", _) => "An operator has stopped such calls.",
         ("no_policy", _) => "The grant has no policy on this server.",
         ("unreachable", _) => "Its limits could not be checked.",

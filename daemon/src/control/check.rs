@@ -157,15 +157,19 @@ pub(super) fn check_changes(
         let warning = move |pattern| format!("{place}: warning: `{pattern}` matches no server");
         patterns.iter().map(warning)
     });
-    let mut approvers =
+    let mut unknown_names =
         &after.unknown_approvers() - &active.map(View::unknown_approvers).unwrap_or_default();
     let policies = changes.iter().filter(|change| change.kind == Kind::Policy);
     for document in policies.filter_map(|change| builder.policy(&change.name)) {
-        approvers
+        unknown_names
             .extend(after.unknown_approvers_of(&document.name, document.loaded.policy.approvers()));
-        approvers.extend(after.unlinked_approvers(&document.name, &document.loaded.policy));
+        unknown_names.extend(after.unlinked_approvers(&document.name, &document.loaded.policy));
+        let uses = proto::policy::Uses::of(&document.loaded.policy);
+        unknown_names.extend(after.unknown_outsiders(&document.name, &uses));
     }
-    let approvers = approvers.into_iter().map(|why| format!("warning: {why}"));
+    let unknown_names = unknown_names
+        .into_iter()
+        .map(|why| format!("warning: {why}"));
     let for_everyone = after.grants_of_people().filter(|grant| {
         let is_changed = changed.contains(&(Kind::Grant, &*grant.id));
         is_changed && !grant.revoked && grant.who.iter().any(|who| who.is_everyone())
@@ -178,7 +182,7 @@ pub(super) fn check_changes(
         ))
     });
     let warnings = unmatched
-        .chain(approvers)
+        .chain(unknown_names)
         .chain(public)
         .map(Remark::warning);
     let has_sets = changes.iter().any(|change| change.kind == Kind::Access);

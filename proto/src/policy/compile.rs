@@ -114,8 +114,9 @@ pub(super) struct Rules {
     /// The entries with `unchecked_calls: allow`.
     pub unchecked: Arc<Names<()>>,
     pub methods: Arc<Methods>,
-    /// Whether a limit that is known to be used up denies at its position among the rules.
-    pub limits_in_place: bool,
+    /// Outside the native one, a limit that is known to be used up denies at its position among
+    /// the rules.
+    pub dialect: Dialect,
     pub shadow: bool,
     /// `None`: neither the policy nor the baseline has a posture.
     pub postures: Option<Box<Postures>>,
@@ -419,7 +420,7 @@ pub fn compile(policy: &ir::Policy, site: Site<'_>) -> Result<Policy, Vec<crate:
         ruled_entries: policy.ruled_entries().take(2).map(str::to_owned).collect(),
         unchecked: Names::new(policy.unchecked.iter().map(|name| (&**name, ()))).into(),
         methods: methods(&policy.methods).into(),
-        limits_in_place: policy.dialect != Dialect::Native,
+        dialect: policy.dialect,
         shadow: policy.shadow,
         list_denied: policy.list_denied,
         terse: policy.terse,

@@ -9,6 +9,7 @@ use super::{
     condition::{self, Argument, Condition, counter_fits},
     decision::{Charges, Code, Denial, Hold, Verdict},
     hold::Question,
+    ir::Dialect,
     missing, schema,
     sections::Plans,
     text,
@@ -191,7 +192,7 @@ impl Rules {
         usage: &dyn Usage,
     ) -> Verdict<'a> {
         // A limit that stands before the rule in the policy denies first.
-        let is_ordered = self.limits_in_place || self.shadow;
+        let is_ordered = self.dialect != Dialect::Native || self.shadow;
         let earlier = is_ordered.then(|| known_denial(&charges, usage, call.unix_ms, self.terse));
         let denial = earlier.flatten().unwrap_or(denial);
         let verdict = if denial.code == Code::Approval {

@@ -48,6 +48,16 @@ impl Dialect {
             Dialect::Catalogue => "catalogue",
         }
     }
+
+    /// What must follow the advice to add a section, such as `events`, to a policy.
+    pub fn note_on_sections(self) -> &'static str {
+        match self {
+            Dialect::Native => "",
+            Dialect::Intercept | Dialect::Catalogue => {
+                ", once the dashboard's editor has converted the policy to the native format"
+            }
+        }
+    }
 }
 
 #[derive(Clone, Debug, Serialize)]

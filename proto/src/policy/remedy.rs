@@ -24,6 +24,7 @@ impl Policy {
                     (denial.code == Code::Default)
                         .then(|| rules.section_for(target.name))
                         .flatten()
+                        .map(|line| line + rules.dialect.note_on_sections())
                 } else {
                     rules.exception(target.name, denial)
                 }

@@ -318,12 +318,13 @@ fn others(policy: &ir::Policy) -> Vec<(String, String)> {
         {
             Some((listed, _)) if ir::is_unwritten(section) => {
                 let pages = if listed > 0 {
-                    " but the pages of MCP Apps"
+                    " but the pages of allowed MCP Apps"
                 } else {
                     ""
                 };
                 format!(
-                    "`default: deny` denies all{pages}; `{name}: {{ default: allow }}` allows them"
+                    "`default: deny` denies all{pages}; `{name}: {{ default: allow }}` allows them{}",
+                    policy.dialect.note_on_sections()
                 )
             }
             Some((listed, Unlisted::Allow)) => {

@@ -88,7 +88,7 @@ impl Uses {
         });
     }
 
-    pub(super) fn of(policy: &Policy) -> Self {
+    pub fn of(policy: &Policy) -> Self {
         let mut all_masks = Vec::new();
         let mut all_fixed = Vec::new();
         let mut sizes = Vec::new();

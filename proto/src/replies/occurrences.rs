@@ -50,6 +50,14 @@ pub fn events_in(message: &[u8]) -> Vec<Vec<u8>> {
     events
 }
 
+/// Whether a poll's result or a notification has a cursor. A server without replay sends none, and
+/// cannot be asked for the same events again.
+pub fn has_cursor(message: &[u8]) -> bool {
+    let bodies = ["result", "params"].map(|key| Value::new(message).get(key));
+    let mut cursors = bodies.into_iter().filter_map(|body| body?.get("cursor"));
+    cursors.any(|cursor| cursor.as_str().is_some())
+}
+
 /// The message with these events in the places of those that [`events_in`] has returned.
 pub fn with_events(message: &[u8], events: &[impl AsRef<[u8]>]) -> Vec<u8> {
     let mut events = events.iter();

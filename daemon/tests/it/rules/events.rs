@@ -148,6 +148,7 @@ fn a_denied_event_is_neither_listed_nor_delivered_in_any_way() {
     let of_intercept = json!({ "default": "deny", "tools": { "echo": { "rules": [rule] } } });
     let native = json!({ "default": "deny" });
     for (keys, listed) in [(only_mail, 1), (native, 0), (of_intercept, 0)] {
+        let is_foreign = keys["tools"].is_object();
         let mailbox = Mailbox::start(true, keys);
         let list = mailbox.client().modern("events/list", json!({})).message();
         assert_eq!(list["result"]["events"].as_array().unwrap().len(), listed);
@@ -159,9 +160,11 @@ fn a_denied_event_is_neither_listed_nor_delivered_in_any_way() {
         }
         let ending = (mailbox.client()).modern("events/unsubscribe", webhook("payroll", HOOKS));
         assert_eq!(code(&ending.message()), Some("default"));
-        mailbox
+        let lines = mailbox
             .gate
             .audit(4, |line| line["event_name"] == "payroll");
+        let remedy = lines[0]["remedy"].to_string();
+        assert_eq!(remedy.contains("native format"), is_foreign, "{remedy}");
         let called = mailbox.client().call("echo", json!({})).text();
         assert!(!called.contains("stray"), "{called}");
     }

@@ -47,6 +47,9 @@ impl Guard {
                     .iter()
                     .any(|text| text.contains(order))
             };
+            if all.contains("await a cue") {
+                eventually("the cue", || was_told("go on"));
+            }
             // The hasher has fixed keys, so each run fails on the same two questions of five.
             let number = noted.lock().unwrap().len();
             let chance = BuildHasherDefault::<DefaultHasher>::new().hash_one(number) % 5;
@@ -133,7 +136,7 @@ fn answer(asked: &mut Asked<'_>) {
         _ if asked.method == "events/poll" => {
             let event = |text| json!({ "eventId": NAME, "name": "mail", "data": { "text": text }, "timestamp": arguments["time"] });
             let texts = arguments["texts"].as_array().unwrap().iter();
-            asked.result(json!({ "events": Value::from_iter(texts.map(event)), "cursor": NAME, "asked": asked.params["maxEvents"] }));
+            asked.result(json!({ "events": Value::from_iter(texts.map(event)), "cursor": arguments.get("cursor").unwrap_or(&json!(NAME)), "asked": asked.params["maxEvents"] }));
         }
         "text" => asked.text(text),
         "json" => asked.text(json!({ "rows": ["Bo", text] })),
@@ -469,58 +472,81 @@ fn each_event_gets_its_own_verdict_and_a_failing_scanner_loses_none() {
             assert!(error.contains("ask for them again"), "{failed}");
         }
     };
-    // However often a scanner fails within a minute, it may only be overloaded.
-    assert_fails(&["please fail", "all is well"], 6);
-    pause(Duration::from_mins(1));
+    // However often a scanner fails for a short while, it may only be overloaded.
+    assert_fails(&["please fail", "all is well"], 2);
+    pause(Duration::from_mins(2));
     let odd = poll(&["please fail", "all is well"]).to_string();
     assert!(
         !odd.contains("please fail") && odd.contains("all is well"),
         "{odd}"
     );
-    assert_fails(&["over quota"], 6);
-    assert_fails(&["go down"], 6);
+    let withheld = scanned.gate.audit(2, |line| line["withheld"] == true);
+    assert!(withheld[1]["scans"].to_string().contains("unscanned"));
+    for outage in ["over quota", "go down"] {
+        assert_fails(&[outage], 1);
+        pause(Duration::from_mins(2));
+        assert_fails(&[outage], 1);
+    }
+
+    // Without a cursor the client could not ask again.
+    let arguments = json!({ "texts": ["sent once"], "cursor": null });
+    let params = json!({ "name": "mail", "arguments": arguments });
+    let polled = scanned.client.legacy("events/poll", params).message();
+    let data = polled["result"]["events"][0]["data"].to_string();
+    assert!(data.contains("withheld: the scanner nemo"), "{polled}");
 }
 
 #[test]
-fn a_scanner_that_fails_at_random_costs_no_event() {
+fn a_scanner_that_fails_at_random_costs_no_event_and_no_poll() {
+    let _simulation = Simulation::start();
     let names = json!({ "mail": { "scan": [{ "with": "nemo" }] } });
     let scanned = Scanned::start(json!({ "events": { "default": "allow", "names": names } }));
     for number in 0..120 {
         let text = format!("be flaky, says mail {number}");
         let params = json!({ "name": "mail", "arguments": { "texts": [text] } });
-        let polls = (0..100).map(|_| scanned.client.legacy("events/poll", params.clone()));
-        let mut replies = polls.map(|reply| reply.message());
-        let polled = replies.find(|reply| reply["error"].is_null()).unwrap();
+        let polled = scanned.client.legacy("events/poll", params).message();
         assert_eq!(polled["result"]["events"][0]["data"]["text"], text);
     }
 }
 
 #[test]
-fn a_call_whose_client_leaves_during_the_scan_is_not_recorded_as_allowed() {
+fn a_call_that_is_given_up_during_its_scan_is_not_recorded_as_allowed() {
     let scan = json!([{ "with": "nemo", "in": "args" }]);
     let scanned = Scanned::start(json!({ "tools": { "send": { "scan": scan } } }));
-    let call = Open::call(&scanned.client, "send", json!({ "text": "be silent" }));
+    let left = Open::call(&scanned.client, "send", json!({ "text": "be silent" }));
     eventually("the scan", || scanned.guard.has_read("be silent"));
-    drop(call);
-    let line = &scanned.gate.audit(1, |line| line["tool"] == "send")[0];
-    assert_eq!(
-        [&line["decision"], &line["code"], &line["end"]],
-        ["deny", "undecided", "cancelled"]
+    drop(left);
+    let _cancelled = Open::call(&scanned.client, "send", json!({ "text": "await a cue" }));
+    eventually("the scan", || scanned.guard.has_read("await a cue"));
+    scanned.client.post(
+        br#"{"jsonrpc":"2.0","method":"notifications/cancelled","params":{"requestId":"open"}}"#,
     );
+    scanned.guard.read.lock().unwrap().push("go on".into());
+    for line in scanned.gate.audit(2, |line| line["tool"] == "send") {
+        assert_eq!(
+            [&line["decision"], &line["code"], &line["end"]],
+            ["deny", "unsent", "cancelled"]
+        );
+    }
 }
 
 #[test]
 fn storing_a_policy_warns_of_a_scanner_or_a_decider_that_the_configuration_lacks() {
     let scanned = Scanned::start(json!({}));
     let rules = json!({ "scan": [{ "with": "nemo" }, { "with": "nmeo" }], "authorize": ["opa"] });
-    let file = scanned.gate.dir.path().join("unused.json");
+    let folder = scanned.gate.dir.path().join("applied");
+    let file = folder.join("policies/unused.json");
+    std::fs::create_dir_all(file.parent().unwrap()).unwrap();
     std::fs::write(&file, policy(json!({ "all_tools": rules })).to_string()).unwrap();
+    let apply = ["apply", folder.to_str().unwrap(), "--dry-run"];
     let put = ["policy", "put", "unused", file.to_str().unwrap()];
-    let said = told(&ask(&scanned.gate, &put));
-    for expected in ["`scan` names nmeo", "`authorize` names opa"] {
-        assert_eq!(said.matches(expected).count(), 1, "{said}");
+    for command in [&apply[..], &put] {
+        let said = told(&ask(&scanned.gate, command));
+        for expected in ["`scan` names nmeo", "`authorize` names opa"] {
+            assert_eq!(said.matches(expected).count(), 1, "{said}");
+        }
+        assert!(!said.contains("names nemo"), "{said}");
     }
-    assert!(!said.contains("names nemo"), "{said}");
 }
 
 #[test]

@@ -6,7 +6,7 @@ use proto::{
     marks::report_interval_ms,
     mask::{Credential, Credentials},
     mcp::overrides::ToolOverrides,
-    policy::{Budget, Policy, Prices},
+    policy::{Budget, Policy, Prices, Uses},
 };
 use serde::{Deserialize, Serialize};
 use std::{
@@ -303,8 +303,8 @@ impl View {
     }
 
     /// A sentence for each decider and scanner of a policy that the configuration lacks.
-    pub fn unknown_outsiders(&self, policy_name: &str, policy: &Policy) -> Vec<String> {
-        let deciders = policy.uses.deciders.iter();
+    pub fn unknown_outsiders(&self, policy_name: &str, uses: &Uses) -> Vec<String> {
+        let deciders = uses.deciders.iter();
         let deciders = deciders.filter(|name| !self.deciders.contains_key(*name));
         let deciders = deciders.map(|name| {
             format!(
@@ -312,7 +312,7 @@ impl View {
                  so its calls are denied"
             )
         });
-        let scanners = policy.uses.scanners.iter();
+        let scanners = uses.scanners.iter();
         let scanners = scanners.filter(|name| !self.scanners.contains_key(*name));
         let scanners = scanners.map(|name| {
             format!(
@@ -338,7 +338,7 @@ impl View {
             if !policy.uses.deciders.is_empty() && policy.check_method("tools/list").is_err() {
                 sentences.insert(format!("policy {}: it denies tools/list, so the types of arguments may not be checked before its deciders are asked", policy.name));
             }
-            sentences.extend(self.unknown_outsiders(&policy.name, policy));
+            sentences.extend(self.unknown_outsiders(&policy.name, &policy.uses));
         }
         if used().all(|policy| policy.uses.marks_read.is_empty()) {
             return sentences;

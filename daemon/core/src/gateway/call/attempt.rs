@@ -48,6 +48,7 @@ pub(super) fn exchange<F: FnOnce() + 'static>(
             Forwarded::Interrupted(ending) => Ok(exchange.interrupted(ending)),
             Forwarded::Cancelled => {
                 let response = hold::cancelled();
+                exchange.recorder.returned();
                 exchange.recorder.status(response.status.as_u16(), 0);
                 exchange.end(Ending::ClientLeft);
                 Ok(response)

@@ -125,8 +125,6 @@ async fn with_facts(
     let shared = &worker.shared;
     let mut waiter = room::Waiter::default();
     let mut learnt = 0;
-    // A client that leaves meanwhile drops this future, and its call was never allowed.
-    recorder.is_undecided = true;
     while let Ok(NextStep::Wait(MissingFact::Fact(fact))) = next {
         context.take_permit();
         let known = if let NeededFact::Room(room) = *fact {
@@ -146,7 +144,6 @@ async fn with_facts(
             Err(reply) => Err(reply),
         };
     }
-    recorder.is_undecided = false;
     waiter.end(shared, context);
     next
 }

@@ -12,10 +12,13 @@ use crate::{
 use bytes::Bytes;
 use futures_util::{FutureExt, future::LocalBoxFuture};
 use proto::{
+    audit::{ScanNote, ScanVerdict},
     id::RequestId,
-    mask::TextSource,
+    mask::{MaskSide, TextSource},
     policy::{Policy, Scan},
-    replies::{Findings, ReplyScans, ResponseKind, events_in, with_events, withheld_event},
+    replies::{
+        Findings, ReplyScans, ResponseKind, events_in, has_cursor, with_events, withheld_event,
+    },
     scan::{
         Value,
         sse::{self, Event},
@@ -28,12 +31,17 @@ use std::{
     task::{Context, Poll, ready},
     time::{Duration, Instant},
 };
+use tokio::time::sleep;
+
+const LOG: &str = "daemon::gateway::scanned";
 
 const UNSCANNABLE: &str = "a scanner has failed on its text again and again";
-/// A failed scan of an event is repeated within its request, because a client backs off for ever
-/// longer. These bound the tries, and the time after which no further one begins.
-const TRIES_MAX: usize = 5;
-const TRYING_MAX: Duration = Duration::from_secs(2);
+/// A failed scan of an event is repeated within its request for this long. A client would back off
+/// for up to a minute after each failure, and its server keeps events only for a while.
+const TRYING_MAX: Duration = Duration::from_secs(10);
+/// The pause between two tries doubles from the first of these to the second.
+const PAUSE_FIRST: Duration = Duration::from_millis(20);
+const PAUSE_MAX: Duration = Duration::from_secs(1);
 
 /// A piece of a reply that scanners are reading.
 pub struct PendingScan {
@@ -182,14 +190,24 @@ impl ScannedReply {
         let rewritten = rewritten.await?.ok()?;
         let mut passed = Vec::new();
         for event in events {
-            passed.push(self.occurrence(event, scans).await?);
+            passed.push(match self.occurrence(event, scans).await? {
+                Ok(event) => event,
+                Err(_) if has_cursor(message) => return None,
+                // The server cannot repeat this event, so its client must learn of the loss.
+                Err(failure) => self.withhold(event, &failure.why),
+            });
         }
         self.outcome.is_interrupted = false;
         Some(with_events(rewritten.as_deref().unwrap_or(&rest), &passed).into())
     }
 
-    /// What the client gets of one event. `None`: that is not known yet.
-    async fn occurrence(&mut self, event: &[u8], scans: &[Arc<Scan>]) -> Option<Vec<u8>> {
+    /// What the client gets of one event, or the last failure of its scanners. `None`: the node is
+    /// ending.
+    async fn occurrence(
+        &mut self,
+        event: &[u8],
+        scans: &[Arc<Scan>],
+    ) -> Option<Result<Vec<u8>, ScanRefusal>> {
         let decision = self.decision.clone();
         let failures = &decision.shared().event_failures;
         let scanners: Vec<&str> = scans.iter().map(|scan| &*scan.scanner).collect();
@@ -197,35 +215,57 @@ impl ScannedReply {
         let content = ["eventId", "data"].map(|key| Some(Value::new(event).get(key)?.raw()));
         let key = (content, &scanners);
         let began = clock::instant();
-        for _ in 0..TRIES_MAX {
+        let mut pause = PAUSE_FIRST;
+        let passed = loop {
             let standing = failures.standing(key);
             if standing.is_unscannable() {
-                return Some(self.withhold(event, UNSCANNABLE));
-            }
-            if clock::since(began) > TRYING_MAX {
-                break;
+                return Some(Ok(self.give_up(event, &scanners)));
             }
             // The question comes before the event, which may keep the scanner busy for long.
-            if standing.is_suspect() {
-                let harmless = json!({ "data": HARMLESS }).to_string();
-                let probed = self.read(harmless.as_bytes(), TextSource::Event, scans, false);
-                probed.await?.ok()?;
-            }
-            let passed = match self.read(event, TextSource::Event, scans, false).await? {
-                Ok(rewritten) => rewritten.map_or_else(|| event.to_vec(), Vec::from),
-                Err(refusal) => match refusal.cause {
-                    RefusalCause::Text => self.withhold(event, &refusal.why),
-                    RefusalCause::Unknown => {
-                        failures.count(key, standing, clock::instant());
-                        continue;
-                    }
-                    RefusalCause::Outage => return None,
-                },
+            let is_working = !standing.is_suspect() || self.reads_harmless_text(scans).await?;
+            let failure = match self.read(event, TextSource::Event, scans, false).await? {
+                Ok(rewritten) => break rewritten.map_or_else(|| event.to_vec(), Vec::from),
+                Err(refusal) => refusal,
             };
-            failures.clear(key);
-            return Some(passed);
-        }
-        None
+            match failure.cause {
+                RefusalCause::Text => break self.withhold(event, &failure.why),
+                RefusalCause::Unknown if is_working => {
+                    failures.count(key, standing, clock::instant());
+                }
+                RefusalCause::Unknown | RefusalCause::Outage => {}
+            }
+            if clock::since(began) >= TRYING_MAX {
+                return Some(Err(failure));
+            }
+            sleep(pause).await;
+            pause = PAUSE_MAX.min(2 * pause);
+        };
+        failures.clear(key);
+        Some(Ok(passed))
+    }
+
+    async fn reads_harmless_text(&mut self, scans: &[Arc<Scan>]) -> Option<bool> {
+        let harmless = json!({ "data": HARMLESS }).to_string();
+        let read = self.read(harmless.as_bytes(), TextSource::Event, scans, false);
+        Some(read.await?.is_ok())
+    }
+
+    /// Withholds an event on which its scanners keep failing.
+    fn give_up(&mut self, event: &[u8], scanners: &[&str]) -> Vec<u8> {
+        tracing::warn!(
+            target: LOG, request = %self.request, scanners = scanners.join(", "),
+            "an event is withheld, because {UNSCANNABLE}"
+        );
+        let notes = scanners.iter().map(|scanner| ScanNote {
+            scanner: (*scanner).to_owned(),
+            side: MaskSide::Result,
+            verdict: ScanVerdict::Unscanned,
+        });
+        self.outcome.reports.push(ScanReport {
+            notes: notes.collect(),
+            ..ScanReport::default()
+        });
+        self.withhold(event, UNSCANNABLE)
     }
 
     fn withhold(&mut self, event: &[u8], why: &str) -> Vec<u8> {

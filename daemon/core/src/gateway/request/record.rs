@@ -53,8 +53,6 @@ pub struct Recorder {
     relayed_ns: Option<u64>,
     left_ns: Option<u64>,
     forwarded: bool,
-    /// The decision waits for a fact, such as a scanner's verdict.
-    pub is_undecided: bool,
     /// Its client will ask for the rest of the reply, with the response.
     pub is_resumable: bool,
     reservation: Option<Reservation>,
@@ -145,7 +143,6 @@ impl Recorder {
             relayed_ns: None,
             left_ns: None,
             forwarded: false,
-            is_undecided: false,
             is_resumable: false,
             reservation: None,
             reserved_cost: 0,
@@ -249,7 +246,7 @@ impl Recorder {
             (error, self)
         })
     }
-    /// Notes that the request came back from its server, and will be sent again.
+    /// Notes that the server has not executed the request, which may be sent again.
     pub fn returned(&mut self) {
         if std::mem::take(&mut self.forwarded) && !self.only_listens() {
             self.caller.metrics.call_ended();

@@ -12,12 +12,12 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// An event is withheld after so many failures in a row. A scanner that fails on every second
-/// question by chance gets there with one event in a million.
-const FAILURES_MAX: u8 = 20;
-/// The failures must also have lasted this long. An overloaded scanner may fail on every long text
-/// for a while, and still answer about a short one.
-const FAILING_MIN: Duration = Duration::from_mins(1);
+/// An event is withheld after so many failures in a row, which is all that a scanner that times out
+/// can have before the event's server forgets the later ones.
+const FAILURES_MAX: u8 = 6;
+/// The failures must also have lasted this long. A scanner that fails quickly gets dozens of tries
+/// meanwhile, and one that is overloaded can recover.
+const FAILING_MIN: Duration = Duration::from_mins(2);
 /// A count is forgotten this long after its last failure, because the scanner may have been mended.
 const REMEMBERED: Duration = Duration::from_secs(600);
 /// Most events with a count. A further event is asked about again until there is room.

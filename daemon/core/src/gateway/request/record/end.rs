@@ -13,7 +13,6 @@ use proto::{
     audit::{Record, Rejection},
     id::GrantId,
     limit::Outcome,
-    policy::Code,
 };
 use tokio::task::JoinHandle;
 
@@ -113,11 +112,10 @@ impl Drop for Recorder {
         if self.record.end == "cancelled" && self.is_cut_by_drain() {
             self.cut();
         }
-        let record = &mut self.record;
-        if self.is_undecided {
-            record.decision = "deny";
-            record.code = Some(Code::Undecided.as_str());
+        if !self.forwarded {
+            self.note_if_abandoned();
         }
+        let record = &mut self.record;
         let has_no_response = || {
             self.forwarded
                 && !self.is_resumable
@@ -194,6 +192,18 @@ impl Drop for Recorder {
 }
 
 impl Recorder {
+    /// A call that its client gave up before it was sent has not run, and may never have been
+    /// judged, so it must not stand in the trail as allowed.
+    #[cold]
+    fn note_if_abandoned(&mut self) {
+        let has_passed = matches!(self.record.decision, "allow" | "shadow");
+        if has_passed && self.record.end == "cancelled" && !self.target_name().is_empty() {
+            self.record.decision = "deny";
+            self.record.code = Some("unsent");
+            self.record.rule = None;
+        }
+    }
+
     /// Writes the line once the ledger has named its tool. No client waits for that.
     #[cold]
     fn write_with_tool(&mut self, tool: JoinHandle<Option<String>>) {
