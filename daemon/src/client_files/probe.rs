@@ -43,6 +43,13 @@ pub(crate) fn output(command: &mut Command, time: Duration) -> Result<String, Fa
     Ok(text.ok_or(Failure::Failed)?.trim().to_owned())
 }
 
+/// Whether the user's shell prints something before it runs a command, or does not run one.
+pub(crate) fn shell_prints() -> bool {
+    let shell = std::env::var_os("SHELL").unwrap_or_else(|| "/bin/sh".into());
+    let printed = output(Command::new(shell).args(["-c", "true"]), PROBE_TIME);
+    !printed.is_ok_and(|text| text.is_empty())
+}
+
 /// Kills a process that has not ended within `time`.
 fn wait(child: &mut Child, time: Duration) -> Result<(), Failure> {
     let began = clock::instant();

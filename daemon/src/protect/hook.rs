@@ -37,7 +37,10 @@ use super::{
 use crate::{
     audit::DirectoryTrail,
     catalog::NAME_ONLY,
-    client_files::hooks::{HookClient, Phase, Rivalry, TOOL_PREFIX},
+    client_files::{
+        hooks::{HookClient, Phase, Rivalry, TOOL_PREFIX},
+        probe,
+    },
     pins::PinStore,
     sys::programs::shell_word,
     view::{PinMode, ServerRules},
@@ -147,6 +150,10 @@ fn answer_to(report: &Report<'_>, phase: Phase, hold: Duration) -> anyhow::Resul
     match phase {
         Phase::Before => {
             let mut call = report.call_of(&name, definitions, remedies(&server, &rules, &name)?);
+            call.is_answer_garbled = precedes_wrap
+                && compiled.policy.uses.edits_arguments
+                && client.habits().needs_exit_status
+                && probe::shell_prints();
             let mut setup = setup(report, &rules, compiled.policy, hold)?;
             if let Some(own) = setup.rules.as_mut().filter(|_| precedes_wrap) {
                 own.pins = rules.servers[0].pins()?;
@@ -161,10 +168,12 @@ fn answer_to(report: &Report<'_>, phase: Phase, hold: Duration) -> anyhow::Resul
                     Ok(Some(answer::denial(&why)))
                 }
                 Judgement::Admit(admission) => {
-                    note.add_receipt(admission.receipt, report.arguments.get().as_bytes());
+                    let changed = admission.arguments.as_ref().map(Value::to_string);
+                    let arguments = changed.as_deref().unwrap_or(report.arguments.get());
+                    note.add_receipt(admission.receipt.clone(), arguments.as_bytes());
                     note.state = Some(state);
                     file.and_then(|file| file.leave(&note));
-                    Ok(admission.question.as_deref().map(answer::asking))
+                    Ok(answer::admitting(client, admission))
                 }
             }
         }
@@ -207,6 +216,7 @@ impl Report<'_> {
             definitions,
             remedies,
             precedes_wrap: false,
+            is_answer_garbled: false,
             can_ask: self.can_ask
                 && !has_rival(app, &self.folder, Rivalry::AnswersHook, Some(&name)),
         }

@@ -12,7 +12,7 @@ from sessions import Daemon, trust_hooks
 from user import Script, User
 
 CALLS = 30
-# The policy changes the second call of each session. Under Codex, the hook would deny such a first call.
+# The first call of each session has arguments that the policy changes.
 RULES = "tools: { echo: { set: { args.signed: ana }, mask: [{ find: [secrets], in: args, action: mask }] } }\n"
 
 
@@ -30,9 +30,8 @@ def task(kind: type[Client], stage: Stage) -> None:
         daemon = Daemon(user)
 
     def script(mark: str, token: str) -> Script:
-        yield Call("notes", "get_arguments", {"message": f"{mark} 0"})
         yield Call("notes", "echo", {"message": f"{mark} {token}"})
-        for number in range(2, CALLS):
+        for number in range(1, CALLS):
             write(user.project / f"{mark}-{number}.md", "new")
             yield Call("notes", "get_arguments", {"message": f"{mark} {number}"})
 
@@ -63,8 +62,8 @@ def task(kind: type[Client], stage: Stage) -> None:
         received = [json.loads(line)["params"] for line in (stage.folder / "received").read_text().splitlines() if mark in line]
         key = "callId" if kind is Codex else "claudecode/toolUseId"
         stage.expect(sum(key in params.get("_meta", {}) for params in received) == CALLS, f"not every call has come with its `{key}`")
-        changed = received[1]["arguments"]
-        stage.expect(changed.get("signed") == "ana" and token not in changed["message"], f"the server has got {changed}")
+        first = received[0]["arguments"]
+        stage.expect(first.get("signed") == "ana" and token not in first["message"], f"the server has got {first}")
 
 
 CHECKS: dict[str, Callable[[Stage], None]] = {f"{name}-hook-task": partial(task, kind)

@@ -44,6 +44,8 @@ pub(crate) struct Habits {
     pub shares_process: bool,
     /// The key in a call's `_meta` under which a server gets the id that the hook has got.
     pub call_id_key: &'static str,
+    /// The client takes new arguments only beside "allow", and asks its own question all the same.
+    pub needs_allow_for_input: bool,
 }
 
 /// How a client can be asked whether it will run the hook.
@@ -120,6 +122,7 @@ const CLAUDE_CODE: Habits = Habits {
     reads_project: |_| true,
     shares_process: false,
     call_id_key: "claudecode/toolUseId",
+    needs_allow_for_input: false,
 };
 
 const CODEX: Habits = Habits {
@@ -144,6 +147,7 @@ const CODEX: Habits = Habits {
     reads_project: codex_trusts,
     shares_process: true,
     call_id_key: "callId",
+    needs_allow_for_input: true,
 };
 
 impl HookClient {

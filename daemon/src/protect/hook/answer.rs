@@ -1,6 +1,9 @@
 //! What the hook prints. It never tells Claude Code "allow", which would skip its own question.
 
-use crate::client_files::hooks::{HookClient, Phase, ResultForm};
+use crate::{
+    client_files::hooks::{HookClient, Phase, ResultForm},
+    wrap::hook::Admission,
+};
 use proto::printable;
 use serde_json::{Value, json};
 
@@ -14,11 +17,22 @@ pub(crate) struct Answer {
     pub objection: Option<String>,
 }
 
-pub(super) fn asking(question: &str) -> Answer {
-    Answer {
-        json: decision("ask", question),
-        objection: None,
+pub(super) fn admitting(client: HookClient, admission: Admission) -> Option<Answer> {
+    let mut json = match (&admission.question, &admission.arguments) {
+        (None, None) => return None,
+        (Some(question), _) => decision("ask", question),
+        (None, Some(_)) if client.habits().needs_allow_for_input => {
+            decision("allow", "Tollgate has changed the arguments")
+        }
+        (None, Some(_)) => json!({ "hookSpecificOutput": { "hookEventName": "PreToolUse" } }),
+    };
+    if let Some(arguments) = admission.arguments {
+        json["hookSpecificOutput"]["updatedInput"] = arguments;
     }
+    Some(Answer {
+        json,
+        objection: None,
+    })
 }
 
 pub(super) fn denial(why: &str) -> Answer {

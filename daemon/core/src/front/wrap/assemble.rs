@@ -126,6 +126,7 @@ impl Gateway {
                 client.command = Some(connection);
                 client.is_hook = true;
                 client.precedes_wrap = call.precedes_wrap;
+                client.is_answer_garbled = call.is_answer_garbled;
                 client.remedies = Some(call.remedies.clone());
                 client.session = format!("{:.16}", fingerprint(&call.id.session));
                 limiter.count_in_flight_as(call.id.clone());

@@ -55,12 +55,16 @@ pub struct ReportedCall<'a> {
     pub can_ask: bool,
     /// A `wrap` is expected to get the call. The definitions and the pins are that `wrap`'s.
     pub precedes_wrap: bool,
+    /// The client would not read an answer with new arguments, because its shell prints a text.
+    pub is_answer_garbled: bool,
 }
 
 /// A call that may run.
 pub struct Admission {
     /// Its user must agree to this first.
     pub question: Option<String>,
+    /// Set if `set` or a mask has changed them.
+    pub arguments: Option<Value>,
     pub receipt: HookReceipt,
 }
 
@@ -92,7 +96,7 @@ async fn converse(
         remember(&rules.pins, &list).await?;
     }
     let (own_end, other_end) = duplex(PIPE_BYTES);
-    let admitted = Rc::new(Cell::new(false));
+    let admitted = Rc::new(Cell::new(None));
     spawn_local(stand_in(other_end, list, admitted.clone()));
     let (output, input) = split(own_end);
     let server = AttachedCommand::new(input, &command_bounds());
@@ -145,9 +149,17 @@ async fn converse(
         }
     };
     front.replied().await;
-    if admitted.get() {
-        let receipt = crate::lock(&gateway.client.issued).clone();
-        return Ok(Judgement::Admit(Admission { question, receipt }));
+    if let Some(forwarded) = admitted.take() {
+        let mut receipt = crate::lock(&gateway.client.issued).clone();
+        receipt.has_new_arguments = call.precedes_wrap && forwarded != sent.as_bytes();
+        let arguments = receipt
+            .has_new_arguments
+            .then(|| serde_json::from_slice(&forwarded));
+        return Ok(Judgement::Admit(Admission {
+            question,
+            arguments: arguments.transpose()?,
+            receipt,
+        }));
     }
     let of_tool = response["result"]["content"][0]["text"].as_str();
     let why = of_tool.or(response["error"]["message"].as_str());
@@ -156,8 +168,8 @@ async fn converse(
     ))
 }
 
-/// `admitted` is set when a call arrives.
-async fn stand_in(pipe: DuplexStream, list: String, admitted: Rc<Cell<bool>>) {
+/// `admitted` gets the arguments of a call that arrives.
+async fn stand_in(pipe: DuplexStream, list: String, admitted: Rc<Cell<Option<Vec<u8>>>>) {
     let hello = json!({ "protocolVersion": mcp::LEGACY[0], "capabilities": { "tools": {} } });
     let (input, mut output) = split(pipe);
     let mut lines = BufReader::new(input).split(b'\n');
@@ -170,7 +182,8 @@ async fn stand_in(pipe: DuplexStream, list: String, admitted: Rc<Cell<bool>>) {
             Some("initialize") => hello.to_string(),
             Some("tools/list") => list.clone(),
             Some("tools/call") => {
-                admitted.set(true);
+                let params = request.child("params");
+                admitted.set(Some(params.get("arguments").unwrap_or(b"{}").to_vec()));
                 json!({ "content": [] }).to_string()
             }
             Some(_) | None => continue,

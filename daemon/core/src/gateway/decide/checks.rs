@@ -118,6 +118,11 @@ impl<'a> Checks<'a> {
         self.apply_definition(&mut request, snapshot);
         let report = recorder.report().cloned();
         let receipt = report.as_ref().and_then(|report| report.receipt.get());
+        if receipt.is_some_and(|receipt| receipt.has_new_arguments) {
+            request.objections.take_if(|objections| {
+                matches!(&objections.to_call, Some(denial) if denial.code == Code::Mask)
+            });
+        }
         let facts = self.node_facts(snapshot);
         let mut decision = match decide(&request, &facts) {
             Ok(decision) => decision,

@@ -26,7 +26,7 @@ use proto::{
     mask::{MaskSide, is_written_back},
     mcp::{self, bridge::with_params},
     policy::{Code, Denial, InnerTool, Policy, PreparedArguments, RPC_DENIED, Target, TargetKind},
-    scan::{Envelope, Object},
+    scan::Envelope,
 };
 use std::sync::Arc;
 use tokio::sync::oneshot;
@@ -37,8 +37,8 @@ const ANSWER_WRITTEN_BACK: &str = "The answer to the server's question contains 
     the gateway put into the question. Answer with the real value, or decline";
 const NEEDS_WRAP: &str = "The policy would change the arguments of this call, and a hook cannot do that. \
     Your user can start this server through `tollgate wrap`, or change the rule";
-const NEEDS_CLAIM: &str = "The policy would change the arguments of this call. Only `tollgate wrap` does that, \
-    and no call of this session has reached it yet. Repeat this call after one to this server that needs no change";
+const NEEDS_QUIET_SHELL: &str = "The policy would change the arguments of this call, but your user's shell prints \
+    a text when it starts, which hides that change from the client. Your user must silence the shell";
 const UNCHECKED: &str = "The arguments could not be checked because of an internal error";
 
 /// What rules have made of a call.
@@ -168,13 +168,6 @@ async fn edited(
     let recorded = recorded_aside(shared, caller, target, forwarded).await;
     let has_new_arguments =
         (new_arguments.as_deref()).is_some_and(|new| Some(new) != message.arguments);
-    let client = shared.sole_client.as_ref();
-    let of_hook = client.filter(|client| client.is_hook && has_new_arguments);
-    let to_call = of_hook.map(|hook| {
-        let is_told = binding.policy.iter().all(|policy| !policy.hides_detail());
-        let changed = new_arguments.as_deref().filter(|_| is_told);
-        denial_of_change(hook.precedes_wrap, message.arguments, changed)
-    });
     let body = (target.name != called.name || new_arguments.is_some()).then(|| {
         let edited = with_params(message.raw, |params| {
             params.set_text("name", target.name);
@@ -184,44 +177,26 @@ async fn edited(
         });
         caller.bytes.counted(edited.into())
     });
+    let hook = shared.sole_client.as_ref().filter(|client| client.is_hook);
+    let obstacle = hook.filter(|_| has_new_arguments).and_then(|hook| {
+        if hook.precedes_wrap {
+            hook.is_answer_garbled.then_some(NEEDS_QUIET_SHELL)
+        } else {
+            Some(NEEDS_WRAP)
+        }
+    });
     Prepared {
         body,
         has_new_arguments,
         objections: Objections {
             to_answers: None,
-            to_call,
+            to_call: obstacle.map(|why| Denial::new(Code::Rule, "(hook)", why)),
             of_masks: arguments.denial.take(),
         },
         recorded,
         arguments,
         scan,
     }
-}
-
-/// The hook denies a call that rules would change, because it cannot learn whether its client has
-/// taken new arguments. Codex drops them without an error if its shell has printed a line.
-#[cold]
-fn denial_of_change(
-    precedes_wrap: bool,
-    sent: Option<&[u8]>,
-    changed: Option<&[u8]>,
-) -> Denial<'static> {
-    if !precedes_wrap {
-        return Denial::new(Code::Rule, "(hook)", NEEDS_WRAP);
-    }
-    let mut why = NEEDS_CLAIM.to_owned();
-    // The tool's schema lacks fixed arguments, so the agent could not find an unchanged call.
-    if let Some(mut changed) = changed.and_then(Object::read) {
-        let sent = sent.and_then(Object::read).unwrap_or_default();
-        for (name, value) in sent.members() {
-            if changed.get(name) == Some(value) {
-                changed.remove(name);
-            }
-        }
-        why += ", or now with these values, leaving out what is masked in them: ";
-        why += &String::from_utf8_lossy(&changed.to_json());
-    }
-    Denial::new(Code::Rule, "(hook)", why)
 }
 
 /// Applies to `prepared` what scanners have made of its arguments, once they have read those.

@@ -18,6 +18,8 @@ pub struct HookReceipt {
     pub limits: Vec<u128>,
     /// The fingerprints of the questions without whose approval the call reaches no server.
     pub questions: Vec<String>,
+    /// The hook has changed the arguments, so a placeholder in them is Tollgate's own.
+    pub has_new_arguments: bool,
 }
 
 impl HookReceipt {

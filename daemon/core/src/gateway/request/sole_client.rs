@@ -59,8 +59,10 @@ pub struct SoleClient {
     pub passes_any_notification: bool,
     /// The client makes the call by itself. The gateway only judges it, and sees no result.
     pub is_hook: bool,
-    /// Under the hook: a `wrap` is expected to get the call.
+    /// Under the hook: a `wrap` is expected to get the call, so its arguments may be changed.
     pub precedes_wrap: bool,
+    /// Under the hook: the client would ignore changed arguments, and send the original ones.
+    pub is_answer_garbled: bool,
     /// Under the hook: what its call has been charged and asked.
     pub issued: Mutex<HookReceipt>,
     /// Set for a `wrap` whose client may have a hook.
@@ -101,6 +103,7 @@ impl Default for SoleClient {
             passes_any_notification: false,
             is_hook: false,
             precedes_wrap: false,
+            is_answer_garbled: false,
             issued: Mutex::default(),
             receipts: None,
             remedies: None,

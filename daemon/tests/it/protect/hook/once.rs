@@ -173,46 +173,30 @@ fn a_receipt_answers_only_the_questions_that_the_hook_has_asked() {
 }
 
 #[test]
-fn a_first_call_has_the_exceptions_of_its_wrap() {
-    let laptop = with_crm("");
+fn a_first_call_has_the_exceptions_and_the_arguments_of_its_wrap() {
+    let laptop = with_crm("tools: { echo: { set: { args.message: fixed } } }");
     crm_call(&laptop, "delete_customer").before().denial();
     laptop
         .answering("y", "--allow crm/delete_customer")
         .unwrap();
     assert_eq!(crm_call(&laptop, "delete_customer").before(), Verdict::Runs);
-}
 
-#[test]
-fn a_call_that_a_rule_would_change_passes_only_once_a_wrap_has_the_session() {
-    let laptop = with_crm(
-        "tools: { echo: { set: { args.from: ana }, mask: [{ find: [secrets], in: args, action: mask }] } }",
-    );
-    let echo = |arguments: Value| crm_call(&laptop, "echo").with("tool_input", arguments);
-    let secret = format!("ghp_{}", "aB3dE6gH9".repeat(4));
-    let with_secret = echo(json!({ "message": secret, "from": "ana" }));
-    // Only the exit status reaches Codex if its shell prints a line.
-    for (call, told) in [
-        (&echo(json!({ "message": "Hi" })), r#"{"from":"ana"}"#),
-        (&with_secret, r#"{"message":"#),
-    ] {
-        let output = call.run("PreToolUse", call.input.to_string().as_bytes());
-        assert_eq!(output.status.code(), Some(2), "{output:?}");
-        let why = String::from_utf8_lossy(&output.stderr);
-        assert!(why.contains(told) && !why.contains(&secret), "{why}");
-    }
-
+    let echo = crm_call(&laptop, "echo").with("tool_input", json!({ "message": "mine" }));
+    let mut greeted = echo.clone();
+    greeted.is_greeted = true;
+    let why = greeted.before().denial();
+    assert!(why.contains("must silence the shell"), "{why}");
+    let output = echo.run("PreToolUse", echo.input.to_string().as_bytes());
+    let answer: Value = serde_json::from_slice(&output.stdout).unwrap_or_default();
+    let changed = &answer["hookSpecificOutput"]["updatedInput"];
+    assert_eq!(*changed, json!({ "message": "fixed" }), "{output:?}");
     let mut wrap = start_crm(&laptop);
-    let repeated = echo(json!({ "message": "Hi", "from": "ana" }));
-    assert_eq!(repeated.before(), Verdict::Runs);
-    assert_eq!(code(&repeated.send_to(&mut wrap, "echo")), None);
-    assert_eq!(with_secret.before(), Verdict::Runs);
-}
-
-#[test]
-fn a_policy_without_details_does_not_tell_its_fixed_arguments() {
-    let laptop = with_crm("denial_detail: code\ntools: { echo: { set: { args.key: sesame } } }");
-    let why = crm_call(&laptop, "echo").before().denial();
-    assert!(!why.contains("sesame"), "{why}");
+    let reply = echo
+        .with("tool_input", changed.clone())
+        .send_to(&mut wrap, "echo");
+    assert_eq!(code(&reply), None);
+    wrap.finish();
+    assert_eq!(laptop.recorded_calls().len(), 4);
 }
 
 #[test]

@@ -157,6 +157,8 @@ impl<'l> HookedCall<'l> {
             words = [&["find", ".", "-prune", "-exec"], &words[..], &[";"]].concat();
         }
         let mut shell = self.laptop.program_in(&self.folder, words[0]);
+        // As a shell, `echo` prints a line for any command.
+        shell.env("SHELL", if self.is_greeted { "echo" } else { "sh" });
         if self.settings == CLAUDE_SETTINGS {
             shell.env("CLAUDE_PROJECT_DIR", self.laptop.path(&self.folder));
             shell.env(
