@@ -440,7 +440,8 @@ fn a_conversion_and_a_new_entry_keep_what_a_missing_section_meant() {
     let catalogue = read("default: deny\ntools: { a: { rules: [] } }");
     let converted = catalogue.converted().unwrap();
     for section in daemon::policy_form::PolicySection::OPTIONAL {
-        assert!(converted.in_section(section).allows_others());
+        let is_open = section != daemon::policy_form::PolicySection::Events;
+        assert_eq!(converted.in_section(section).allows_others(), is_open);
     }
 
     let inherited = read("version: '1'\ndefault: deny\ntools: { a: {} }\n").in_section(resources);

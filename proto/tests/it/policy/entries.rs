@@ -187,12 +187,12 @@ fn a_missing_section_inherits_the_default_and_its_denial_tells_the_line_to_add()
         TargetKind::Resource,
         page
     ));
-    for open in [
-        native("default: allow"),
-        native("default: deny\ntools: { a: { rules: [] } }"),
-        compile("default: deny\ntools: { a: { rules: [] } }"),
-    ] {
-        assert!(!open.uses.has_sections);
+    assert!(!native("default: allow").uses.has_sections);
+    let foreign = "default: deny\ntools: { a: { rules: [] } }";
+    for policy in [native(foreign), compile(foreign)] {
+        assert!(passes(&policy, TargetKind::Resource, "db://payroll"));
+        assert!(passes(&policy, TargetKind::Prompt, "payroll"));
+        assert!(!passes(&policy, TargetKind::Event, "payroll"));
     }
 }
 
