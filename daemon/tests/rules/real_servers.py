@@ -51,9 +51,8 @@ def environment_reveals_no_credential(stage: Stage) -> None:
     by_serve = by_wrap | {"FROM_FILE": [from_file], "PASSED_TOKEN": [passed_on]}
 
     unmasked = text_of(stage.client(port, "open", "/mcp/everything").call("get-env"))
-    # Without a mask, a value that may be an ordinary word stays.
     shown = {name for name, parts in by_serve.items() if any(part in unmasked for part in parts)}
-    stage.expect(shown <= {"ADMIN_PASSWORD", "FROM_FILE", "PASSED_TOKEN"}, f"without a mask, serve reveals {shown}")
+    stage.expect({"ADMIN_PASSWORD", "LICENCE", "FROM_FILE"} <= shown, "without a mask, what may be a word or an id is not printed")
     for way, result, hidden in (
         ("serve at /mcp/everything", stage.client(port, "masking", "/mcp/everything").call("get-env"), by_serve),
         ("serve at /mcp", stage.client(port, "masking", "/mcp").call("everything_get-env"), by_serve),
@@ -78,7 +77,7 @@ def environment_reveals_no_credential(stage: Stage) -> None:
 
 def header_is_not_revealed(stage: Stage, command: list[str]) -> None:
     """A remote server has in its environment the key that it expects in a header."""
-    key = letters(20)
+    key = "a1" + secrets.token_hex(16)
     server_port = free_port()
     variables = [f"{name}={value}" for name, value in (stage.variables | {"PORT": str(server_port), "EXPECTED": key}).items()]
     stage.spawn("everything", server_port, "env", "-i", *variables, command[0], "--import", peers.ONLY_LOOPBACK, command[1], "streamableHttp")

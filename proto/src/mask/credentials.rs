@@ -9,7 +9,6 @@ use super::{
     placeholder::{self, LEVELS_MAX},
     randomness::is_plain_word,
     rule::DataKind,
-    secret_names::is_path,
 };
 use crate::limit::HashKey;
 use memchr::{memchr, memmem::Finder};
@@ -17,7 +16,7 @@ use std::ops::Range;
 
 /// A shorter value stands in too many places where it means something else.
 const BYTES_MIN: usize = 8;
-/// From this length on, a run of letters or a value from a file is taken for a secret.
+/// From this length on, a run of letters is taken for a secret.
 const LONG_BYTES: usize = 16;
 /// Most bytes in which JSON writes one byte of a credential, also inside a string of other JSON.
 const WRITTEN_BYTES_MAX: usize = 8;
@@ -44,12 +43,6 @@ impl Credential {
             ascii: (value.bytes().filter(u8::is_ascii)).fold(0, |bits, byte| bits | 1 << byte),
             needs_escapes: value.contains(|c: char| matches!(c, '"' | '\\') || c.is_control()),
         })
-    }
-
-    /// For a value that is only suspected, because it comes from a file. Files hold settings too.
-    pub fn suspected(value: &str) -> Option<Self> {
-        let is_location = is_path(value.as_bytes()) || value.contains("://");
-        Self::new(value).filter(|_| value.len() >= LONG_BYTES && !is_location)
     }
 
     fn value(&self) -> &[u8] {

@@ -47,6 +47,12 @@ impl Baseline {
         of_tools.chain(self.unmask.iter().map(|own| &*own.server))
     }
 
+    /// Whether an exception names this variable or header of a server, or the whole server.
+    pub fn unmasks(&self, server: &str, name: &str) -> bool {
+        let mut lifted = self.unmask.iter().filter(|own| own.server == server);
+        lifted.any(|own| (own.field.iter()).all(|field| field.eq_ignore_ascii_case(name)))
+    }
+
     fn guards_at(&self, server: &str) -> Guards {
         let mut guards = self.guards.clone();
         for lifted in self.unmask.iter().filter(|own| own.server == server) {

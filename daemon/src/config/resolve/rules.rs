@@ -37,7 +37,12 @@ fn is_kept_as_secret(name: &str, text: &Text) -> bool {
 }
 
 impl Resolver<'_> {
-    pub(super) fn server_rules(&mut self, raw: &raw::Server, transport: &Transport) -> ServerRules {
+    pub(super) fn server_rules(
+        &mut self,
+        raw: &raw::Server,
+        transport: &Transport,
+        is_unmasked: impl Fn(&str) -> bool,
+    ) -> ServerRules {
         let variables = raw
             .env
             .iter()
@@ -71,7 +76,7 @@ impl Resolver<'_> {
                 .filter(|own| !own.is_empty())
                 .map(|own| self.prices(own).into()),
             webhook_origins: self.webhook_origins(raw),
-            hidden_credentials: given_secrets::hidden(transport, &credentials),
+            hidden_credentials: given_secrets::hidden(transport, is_unmasked),
             credentials,
         }
     }

@@ -15,6 +15,7 @@ use http::{HeaderName, HeaderValue, Uri, header};
 use proto::{
     doc::{Entries, Node, Pos, Spanned},
     id::ServerName,
+    policy::Baseline,
 };
 use rustls::pki_types::{CertificateDer, pem::PemObject};
 use std::{collections::BTreeMap, path::PathBuf, sync::Arc, time::Duration};
@@ -47,6 +48,7 @@ impl Resolver<'_> {
         config: &raw::Config,
         node: &Node,
         bounds: &Bounds,
+        baseline: &Baseline,
     ) -> BTreeMap<String, Entry<Server>> {
         // One that could not be read whole is known all the same.
         let named = node.field("servers").map_or(&[][..], Node::entries);
@@ -55,7 +57,7 @@ impl Resolver<'_> {
             .map(|entry| (entry.key.clone(), Err(Unusable::Broken)));
         let mut servers: BTreeMap<_, _> = named.collect();
         for (name, raw) in config.servers.iter() {
-            if let Some(server) = self.one_server(name, raw, bounds) {
+            if let Some(server) = self.one_server(name, raw, bounds, baseline) {
                 servers.insert(name.value.clone(), Ok(Arc::new(server)));
             }
         }
@@ -67,6 +69,7 @@ impl Resolver<'_> {
         name: &Spanned<String>,
         raw: &raw::Server,
         bounds: &Bounds,
+        baseline: &Baseline,
     ) -> Option<Server> {
         self.name(name, "server");
         self.filled_secrets.clear();
@@ -74,7 +77,7 @@ impl Resolver<'_> {
         Some(Server {
             name: ServerName::new(name),
             origin: self.origin,
-            rules: self.server_rules(raw, &transport),
+            rules: self.server_rules(raw, &transport, |setting| baseline.unmasks(name, setting)),
             transport,
             state: self.state(raw),
             prefix: self.prefix(name, raw),

@@ -183,25 +183,32 @@ fn no_reply_repeats_a_header_of_its_server_although_the_policy_has_no_mask() {
 
 #[test]
 fn without_a_mask_a_command_keeps_its_secrets_but_no_ordinary_value_is_replaced() {
+    let [key, password, option, id, handle] =
+        [1, 2, 3, 4, 5].map(|at| format!("{at}{}", generated()));
     let dir = tempfile::tempdir().unwrap();
-    let (secret, grant) = (generated(), new_token());
-    std::fs::write(dir.path().join("region"), "eu-central-1").unwrap();
-    std::fs::write(dir.path().join("home"), "/var/lib/orders/2026").unwrap();
+    std::fs::write(dir.path().join("account"), &id).unwrap();
     let env = json!({
-        "API_KEY": secret, "DB_PASSWORD": "hunter2-again", "PGPASSWORD": "postgres",
-        "NODE_ENV": "production", "USE_TOKEN": "true", "PIN": "20260101", "TOKEN": "abc12",
-        "REGION": { "file": "region" }, "ORDERS": { "file": "home" },
+        "API_KEY": key, "DATABASE_URL": format!("postgres://app:{password}@db/app"),
+        "OPTIONS": format!("--api-key={option}"), "LARK_APP_TOKEN": handle,
+        "SHOP_URL": format!("postgres://shop_app:shop_app@db/{id}"), "PGPASSWORD": "postgres",
+        "MYSQL_PASSWORD": "wordpress_db", "OPENAI_API_KEY": "lm-studio", "USE_TOKEN": "true",
+        "AZURE_TOKEN_CREDENTIALS": "EnvironmentCredential", "GMAIL_CREDENTIALS": "credentials.json",
+        "FIGMA_FILE_KEY": id, "TOKEN_ADDRESS": id, "SPREADSHEET": id, "OWNER": { "file": "account" },
     });
     let server = json!({
         "command": tollgate_binary(), "args": ["demo", "server", "--stdio"], "env": env, "same_user": true,
     });
-    let gate = Gate::start_in(dir, &config(&server, json!({}), &[&grant]));
+    let grant = new_token();
+    let lifted = "baseline: { except: [{ server: s, unmask: LARK_APP_TOKEN }] }\n";
+    let gate = Gate::start_in(dir, &(config(&server, json!({}), &[&grant]) + lifted));
     let echo = |message: &str| {
         let client = gate.client("s", &grant);
         text(&client.call("echo", json!({ "message": message })).message())
     };
-    let echoed = echo(&format!("{secret} hunter2-again"));
-    assert_eq!(echoed.matches("[masked secret ").count(), 2, "{echoed}");
-    let ordinary = "postgres production true 20260101 abc12 eu-central-1 /var/lib/orders/2026";
-    assert!(echo(ordinary).contains(ordinary));
+    let echoed = echo(&format!("{key} {password} {option}"));
+    assert_eq!(echoed.matches("[masked secret ").count(), 3, "{echoed}");
+    let ordinary = format!(
+        "{id} {handle} shop_app_orders postgres wordpress_db lm-studio true EnvironmentCredential credentials.json"
+    );
+    assert!(echo(&ordinary).contains(&ordinary), "{}", echo(&ordinary));
 }
