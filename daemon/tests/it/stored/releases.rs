@@ -39,7 +39,8 @@ fn answer(mut stream: &TcpStream) -> io::Result<()> {
     let request: Value = serde_json::from_slice(&body).unwrap_or_default();
     let text = format!(
         "ana@example.com {request_line} {} {}",
-        header("authorization"),
+        // The gateway would take the credential itself out of the reply.
+        header("authorization").to_uppercase(),
         header("mcp-session-id")
     );
     let reply = json!({ "jsonrpc": "2.0", "id": request["id"], "result": {
@@ -75,7 +76,7 @@ fn serve_and_check(release: &Release, home: &Home, config: &str) -> Gate {
     };
     for server in ["shared", "keyed", "own", "vault"] {
         eventually(&format!("{server} gets its secret under {config}"), || {
-            call(server, "echo").contains(&format!("Bearer {server}-secret"))
+            call(server, "echo").contains(&format!("Bearer {server}-secret").to_uppercase())
         });
     }
     if release.gateway.has_sealed_url {
@@ -116,7 +117,7 @@ fn call_through_the_stored_gateway(release: &Release) {
     let home = release.gateway();
     let mut connect = home.command(&format!("connect http://{SERVER}/private --no-browser"));
     let reply = Piped::start(&mut connect).initialized().echo();
-    assert_has(reply, &["Bearer login-secret"]);
+    assert_has(reply, &["BEARER LOGIN-SECRET"]);
 
     let gate = serve_and_check(release, &home, "tollgate.yaml");
     let client = |name: &str| gate.client("s", &home.token(name));

@@ -127,7 +127,7 @@ pub fn reload(gate: &Gate) -> Value {
 
 /// Ends the stop with which a restored gateway begins, for checks that serve a data directory too.
 pub fn resume_if_restored(gate: &Gate) {
-    if done(gate, &["stop", "list"]).contains("restored from a backup") {
+    if done(gate, &["stop", "list"]).contains("restored to an earlier state") {
         done(gate, &["resume", "all"]);
     }
 }
