@@ -17,6 +17,7 @@ while read -r line; do
     exits:*'"server/discover"'*) exit 1 ;;
     ignores:*'"server/discover"'*) continue ;;
     declines:*'"server/discover"'* | modern:*'"initialize"'*) reply=$error ;;
+    extended:*'"server/discover"'*) era=modern reply='"result":{"supportedVersions":["2026-07-28"],"capabilities":{"tools":{},"extensions":{"io.modelcontextprotocol/tasks":{}}}}' ;;
     *'"server/discover"'*) era=modern reply='"result":{"supportedVersions":["2026-07-28"],"capabilities":{"tools":{}}}' ;;
     *'"initialize"'*) era=legacy reply='"result":{"protocolVersion":"2025-11-25","capabilities":{"tools":{}}}' ;;
     *'"tools/list"'*) reply='"result":{"tools":[{"name":"who","inputSchema":{"type":"object"}}]}' ;;
@@ -119,4 +120,11 @@ fn a_command_that_is_slow_to_start_is_started_once() {
         assert_eq!(gate.log().matches("started a server process").count(), 1);
         assert_eq!(served(&gate.client("s", &tokens[1])).0, "modern");
     }
+}
+
+#[test]
+fn a_modern_client_keeps_the_extensions_of_a_command_that_is_slow_to_start() {
+    let (gate, tokens) = gate("extended", 3);
+    assert_eq!(served(&gate.client("s", &tokens[0])).0, "modern");
+    assert_eq!(gate.commands().len(), 1);
 }

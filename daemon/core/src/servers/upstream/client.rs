@@ -82,6 +82,8 @@ pub struct Greeted {
     pub rejects_modern: Option<StatusCode>,
     /// It has declined `initialize`.
     pub rejects_legacy: bool,
+    /// It declares an extension, perhaps only one that `description` leaves out.
+    has_extensions: bool,
 }
 
 /// A request that the server has answered without a result.
@@ -371,6 +373,10 @@ impl Client {
             description: Description::of(&result),
             rejects_modern: None,
             rejects_legacy: false,
+            has_extensions: result["capabilities"]["extensions"]
+                .as_object()
+                .is_some_and(|all| !all.is_empty())
+                || mcp::events::are_declared(&result["capabilities"]),
         }))
     }
 

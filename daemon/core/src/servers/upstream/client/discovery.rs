@@ -46,9 +46,17 @@ pub async fn open_command(
             if !got_initialize.get() {
                 return Ok(greeted);
             }
-            // The command was only slow to start, and has the era of the last greeting that it accepts. Starting it again would
-            // double its client's wait.
-            return Ok(initializing.await?.unwrap_or(greeted));
+            // The command was only slow to start, and has the era of the last greeting that it
+            // accepts. Starting it again doubles its client's wait, which is only worth it for the
+            // extensions that the bridge would lose.
+            match initializing.await? {
+                Err(_) => return Ok(greeted),
+                Ok(legacy) if !greeted.has_extensions => return Ok(legacy),
+                Ok(_) => {}
+            }
+            end(&connection).await;
+            let client = Client::new(Connection::open(server, context).await?, MODERN[0], server);
+            return Ok(Box::pin(client.greet(capabilities, context)).await??);
         }
         Either::Left(Err(error)) if is_known => return Err(error),
         Either::Left(_) => initializing.await,
@@ -58,9 +66,14 @@ pub async fn open_command(
         Ok(Ok(greeted)) => Ok(greeted),
         Err(error) if error.kind == ErrorKind::Timeout => Err(error),
         Ok(Err(_)) | Err(_) => {
-            connection.make_room().await;
-            sleep(stdio::FIRST_PAUSE).await;
+            end(&connection).await;
             Box::pin(Client::open(server, None, capabilities.clone(), context)).await
         }
     }
+}
+
+/// Ends a command's process, and waits until the next one may start.
+async fn end(connection: &Connection) {
+    connection.make_room().await;
+    sleep(stdio::FIRST_PAUSE).await;
 }
