@@ -9,11 +9,12 @@
 //!                  └─ events ─┘
 //! ```
 //!
-//! `json` and `events` only find where a message begins and ends. Whatever is decided about a message, or changed in it, is
-//! in `message`. The lines of a command arrive here as JSON or events too. JSON is held back only until its id is seen, unless
-//! [`Awaited::buffering`] says that something needs the whole message. If the request has [`ReplyRules`], `message` has
-//! `lists` edit definitions, and lets `screen` mask and cut whatever is about to pass. Last of all, the [`Reader`] takes the
-//! server's own credentials out of the bytes that pass, whatever they are.
+//! `json` and `events` only find where a message begins and ends. Whatever is decided about a
+//! message, or changed in it, is in `message`. The lines of a command arrive here as JSON or events
+//! too. JSON is held back only until its id is seen, unless [`Awaited::buffering`] says that
+//! something needs the whole message. If the request has [`ReplyRules`], `message` has `lists` edit
+//! definitions, and lets `screen` mask and cut whatever is about to pass. Last of all, the
+//! [`Reader`] takes the server's own credentials out of the bytes that pass.
 #![warn(clippy::wildcard_enum_match_arm)]
 
 mod conclusion;
@@ -39,7 +40,7 @@ pub use meaning::{
 };
 pub use occurrences::{events_in, has_cursor, with_events, withheld_event};
 pub use rules::{
-    AcceptedDefinitions, EventRules, Findings, MildestRatings, ReplyRules, ResponseKind,
+    AcceptedDefinitions, EventRules, Findings, MildestRatings, NamedPages, ReplyRules, ResponseKind,
 };
 pub use scans::ReplyScans;
 pub use screen::withheld;

@@ -1,6 +1,11 @@
 //! MCP Apps: tools that name a page, which the client shows in a frame and no model reads.
 
 use crate::scan::{Object, Value};
+use std::borrow::Cow;
+
+/// Besides `ui.resourceUri`, a tool's `_meta` can name a page by the extension's older key and by
+/// OpenAI's.
+pub const OTHER_KEYS: [&str; 2] = ["ui/resourceUri", "openai/outputTemplate"];
 
 /// At an endpoint for several servers, this parameter says whose page a URI means.
 const SERVER_PARAMETER: &str = "dev.tollgate.server=";
@@ -12,17 +17,14 @@ pub fn is_page(uri: &str) -> bool {
     uri.starts_with("ui://")
 }
 
-/// Whether a tool's definition names this page, by the extension's key, its older one or OpenAI's.
-pub fn names_page(tool: Value<'_>, uri: &str) -> bool {
-    let Some(meta) = tool.get("_meta") else {
-        return false;
-    };
-    let places = [
-        meta.get("ui").and_then(|ui| ui.get("resourceUri")),
-        meta.get("ui/resourceUri"),
-        meta.get("openai/outputTemplate"),
-    ];
-    (places.into_iter().flatten()).any(|named| named.as_str().as_deref() == Some(uri))
+/// The URIs that a tool's definition names as its page, the preferred one first.
+pub fn pages_of(tool: Value<'_>) -> impl Iterator<Item = Cow<'_, str>> {
+    let meta = tool.get("_meta");
+    let own = meta.and_then(|meta| meta.get("ui")?.get("resourceUri"));
+    let others = OTHER_KEYS.map(|key| meta?.get(key));
+    own.into_iter()
+        .chain(others.into_iter().flatten())
+        .filter_map(|uri| uri.as_str())
 }
 
 /// Whether only the tool's page may call it, and not the model.
@@ -43,8 +45,11 @@ pub fn with_page_of(tool: &[u8], page: &str, server: &str) -> Vec<u8> {
             if meta.child("ui").get("resourceUri").is_some() {
                 meta.edit("ui", |ui| ui.set_text("resourceUri", &uri));
             }
-            if meta.get("ui/resourceUri").is_some() {
-                meta.set_text("ui/resourceUri", &uri);
+            for key in OTHER_KEYS {
+                let named = meta.get(key).and_then(|named| Value::new(named).as_str());
+                if named.as_deref() == Some(page) {
+                    meta.set_text(key, &uri);
+                }
             }
         });
     })
@@ -64,11 +69,13 @@ mod tests {
     #[test]
     fn a_page_with_its_servers_name_leads_back_to_both() {
         for page in ["ui://app/view.html", "ui://app/view?theme=dark"] {
-            let tool =
-                json!({ "_meta": { "ui": { "resourceUri": page }, "ui/resourceUri": page } });
+            let meta = json!({ "ui": { "resourceUri": page }, "ui/resourceUri": page, "openai/outputTemplate": page });
+            let tool = json!({ "_meta": meta });
             let tool = with_page_of(tool.to_string().as_bytes(), page, "shop");
             let meta = &serde_json::from_slice::<serde_json::Value>(&tool).unwrap()["_meta"];
-            assert_eq!(meta["ui"]["resourceUri"], meta["ui/resourceUri"]);
+            for key in OTHER_KEYS {
+                assert_eq!(meta["ui"]["resourceUri"], meta[key]);
+            }
             assert_eq!(
                 split_page(meta["ui/resourceUri"].as_str().unwrap()),
                 Some((page, "shop"))

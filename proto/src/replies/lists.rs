@@ -197,6 +197,12 @@ fn shown<'e>(
             section.closure(target.name)
         }
     });
+    if let Some(policy) = policy.filter(|policy| section.is_some() && policy.admits_only_pages())
+        && target.kind == TargetKind::Resource
+        && !(rules.pages.iter()).any(|pages| pages.is_of_allowed_tool(target.name, policy))
+    {
+        return None;
+    }
     let overrides = rules
         .overrides
         .as_ref()

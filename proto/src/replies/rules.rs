@@ -23,6 +23,12 @@ pub trait AcceptedDefinitions: std::fmt::Debug {
     fn accepts(&self, kind: DefinitionKind, name: &str, definition: &[u8]) -> bool;
 }
 
+/// The tools that a server has listed, as far as they name the pages of MCP Apps.
+pub trait NamedPages: std::fmt::Debug {
+    /// Whether a tool that the policy allows names this page.
+    fn is_of_allowed_tool(&self, uri: &str, policy: &Policy) -> bool;
+}
+
 /// Rates the most harmless call of a listed tool, by its name. `None`: that is not known.
 pub type MildestRatings = Box<dyn Fn(&str) -> Option<Rating>>;
 
@@ -129,6 +135,8 @@ pub struct ReplyRules {
     pub credentials: Arc<[Box<str>]>,
     /// The tools that it has listed, whose handles no mask takes for secrets.
     pub tools: Option<Arc<dyn DeclaredHandles + Send + Sync>>,
+    /// Set if [`Policy::admits_only_pages`], and the server has listed its tools.
+    pub pages: Option<Arc<dyn NamedPages + Send + Sync>>,
     pub dynamic_skills: Option<Arc<DynamicSkills>>,
     pub events: Option<Box<EventRules>>,
     pub overrides: Option<Arc<ToolOverrides>>,
@@ -174,6 +182,7 @@ impl ReplyRules {
             edits_definitions: policy.is_some_and(Policy::edits_definitions),
             credentials: Arc::default(),
             tools: None,
+            pages: None,
             dynamic_skills: None,
             events: None,
             overrides: None,

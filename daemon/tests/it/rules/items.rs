@@ -18,7 +18,15 @@ fn library(is_modern: bool) -> Played {
                 json!({ "tools": (["echo", "unlisted", "hidden", "denied"].map(tool)) })
             }
             "resources/list" => {
-                json!({ "resources": [{ "uri": "file:///srv/docs/a", "name": "a" }, { "uri": "file:///etc/passwd", "name": "b" }] })
+                let uris = [
+                    "file:///srv/docs/a",
+                    "file:///etc/passwd",
+                    "ui://echo/view.html",
+                    "ui://unlisted/view.html",
+                    "ui://hidden/view.html",
+                    "ui://denied/view.html",
+                ];
+                json!({ "resources": uris.map(|uri| json!({ "uri": uri, "name": "a" })) })
             }
             "resources/templates/list" => {
                 json!({ "resourceTemplates": [{ "uriTemplate": "file:///srv/docs/{name}", "name": "a" }, { "uriTemplate": "db://{table}", "name": "b" }] })
@@ -127,13 +135,17 @@ fn default_deny_without_sections_gives_empty_lists_and_only_the_pages_of_allowed
     });
     in_both_eras_under(&rules, |request| {
         for (method, key) in [
-            ("resources/list", "resources"),
             ("resources/templates/list", "resourceTemplates"),
             ("prompts/list", "prompts"),
         ] {
             let listed = request(method, json!({}));
             assert_eq!(listed["result"][key], json!([]), "{listed}");
         }
+        request("tools/list", json!({}));
+        assert_eq!(
+            request("resources/list", json!({}))["result"]["resources"],
+            json!([{ "uri": "ui://echo/view.html", "name": "a" }])
+        );
         let argument = json!({ "name": "table", "value": "" });
         let template = json!({ "type": "ref/resource", "uri": "db://{table}" });
         for (method, params) in [

@@ -9,12 +9,17 @@ use crate::{
         exchange::{Decision, Exchange, ExchangeKind, ReplyProgress, detached},
         request::error::LocalReply,
     },
-    servers::{catalog::mildest_ratings, sessions::Session},
+    servers::{
+        catalog::{Tools, mildest_ratings},
+        sessions::Session,
+    },
 };
 use proto::{
     mcp::{self, DefinitionKind, PassedMethods},
+    policy::Policy,
     replies::{
-        Awaited, Buffering, EventRules, Findings, Reader, ReplyRules, ReplyScans, ResponseKind,
+        Awaited, Buffering, EventRules, Findings, NamedPages, Reader, ReplyRules, ReplyScans,
+        ResponseKind,
     },
 };
 use std::sync::Arc;
@@ -60,12 +65,17 @@ pub fn apply(
         rules.events = Some(event_rules(decision, server));
     }
     rules.credentials = server.rules.credentials.clone();
-    if policy.is_some_and(|policy| !policy.uses.result_masks.is_empty()) {
+    let tools = || {
         let reader = decision.caller.list_reader();
-        let tools = decision.shared().catalog.tools_for(&server.name, reader);
-        rules.tools = tools.map(|tools| tools as _);
+        decision.shared().catalog.tools_for(&server.name, reader)
+    };
+    if policy.is_some_and(|policy| !policy.uses.result_masks.is_empty()) {
+        rules.tools = tools().map(|tools| tools as _);
     }
     if !is_call {
+        if policy.is_some_and(|policy| policy.admits_only_pages()) {
+            rules.pages = tools().map(|tools| tools as _);
+        }
         rules.overrides.clone_from(&server.rules.overrides);
         rules.notes_definitions = is_watched;
         rules.rate_tools = Some(mildest_ratings);
@@ -74,6 +84,16 @@ pub fn apply(
         rules.pins = Some(pins);
     }
     progress.rules = Some(rules.into());
+}
+
+impl NamedPages for Tools {
+    fn is_of_allowed_tool(&self, uri: &str, policy: &Policy) -> bool {
+        self.with_page(uri).any(|name| {
+            self.get(name).is_some_and(|tool| {
+                tool.names_page(uri) && policy.allows_tool(name, tool.guess().settled.mildest())
+            })
+        })
+    }
 }
 
 #[cold]

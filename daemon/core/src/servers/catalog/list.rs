@@ -9,7 +9,10 @@ use crate::{
     },
 };
 use anyhow::{Context as _, anyhow};
-use proto::mcp::{Capabilities, Description, apps::is_page};
+use proto::mcp::{
+    Capabilities, Description,
+    apps::{OTHER_KEYS, is_page},
+};
 use serde::Deserialize;
 use serde_json::{Value, value::RawValue};
 use std::{collections::BTreeMap, sync::Arc};
@@ -38,12 +41,9 @@ pub struct ToolDefinition {
 impl ToolDefinition {
     /// The URI of the page that shows its results, if it belongs to an MCP App.
     pub fn page(&self) -> Option<&str> {
-        let places = [
-            &self.meta["ui"]["resourceUri"],
-            &self.meta["ui/resourceUri"],
-        ];
-        places
+        [&self.meta["ui"]["resourceUri"]]
             .into_iter()
+            .chain(OTHER_KEYS.map(|key| &self.meta[key]))
             .filter_map(Value::as_str)
             .find(|uri| is_page(uri))
     }

@@ -237,9 +237,7 @@ impl PartialEq for ListEntry {
 }
 
 fn interface_of(tool: &[u8]) -> Option<String> {
-    let meta = Value::new(tool).get("_meta")?;
-    let uri = meta.get("ui").and_then(|ui| ui.get("resourceUri"));
-    Some(uri.or(meta.get("ui/resourceUri"))?.as_str()?.into_owned())
+    Some(mcp::apps::pages_of(Value::new(tool)).next()?.into_owned())
 }
 
 /// An entry of one page, before the other pages have their say.

@@ -151,7 +151,7 @@ impl Definition {
 
     /// Whether this URI is the page that shows its results as an MCP App.
     pub fn names_page(&self, uri: &str) -> bool {
-        apps::names_page(Value::new(&self.json), uri)
+        apps::pages_of(Value::new(&self.json)).any(|page| page == uri)
     }
 
     /// The `Mcp-Param-*` headers that it declares.

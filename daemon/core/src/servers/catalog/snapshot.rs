@@ -127,9 +127,7 @@ impl Snapshot {
     /// The tools that have named this page of an MCP App in any list, however old.
     pub fn tools_with_page(&self, uri: &str) -> impl Iterator<Item = &str> {
         let lists = self.own.iter().chain(&self.any);
-        let pages = lists.flat_map(|tools| &tools.pages);
-        let tools = pages.flat_map(|dated| &dated.page.by_name);
-        tools.filter_map(move |(name, tool)| tool.names_page(uri).then_some(name.as_str()))
+        lists.flat_map(move |tools| tools.with_page(uri))
     }
 
     /// The latest definition on any connection of the reader's account.
@@ -139,6 +137,12 @@ impl Snapshot {
 }
 
 impl Tools {
+    /// The tools that have named this page of an MCP App, perhaps only in an earlier definition.
+    pub fn with_page(&self, uri: &str) -> impl Iterator<Item = &str> {
+        let tools = self.pages.iter().flat_map(|dated| &dated.page.by_name);
+        tools.filter_map(move |(name, tool)| tool.names_page(uri).then_some(name.as_str()))
+    }
+
     /// Adds a page, and drops those that it replaces. Returns whether all others still fit.
     pub(super) fn add(&mut self, new: DatedPage, is_last: bool) -> bool {
         let is_later = |known: &DatedPage| known.requested > new.requested;
@@ -172,7 +176,7 @@ impl Tools {
     }
 
     #[inline]
-    fn get(&self, name: &str) -> Option<&Definition> {
+    pub fn get(&self, name: &str) -> Option<&Definition> {
         Some(self.find(name)?.0)
     }
 
