@@ -173,11 +173,16 @@ fn spellings(secret: String) -> BTreeSet<String> {
             _ => format!("%{byte:02X}"),
         }))
     };
-    let is_word = !secret.contains(|c: char| c.is_control() || c == '"') && !secret.contains("://");
-    let encoders = KEPT.into_iter().filter(|_| is_word);
-    let mut all = BTreeSet::from_iter(
-        encoders.flat_map(|kept| [false, true].map(|is_lower| encode(&decoded, kept, is_lower))),
-    );
+    let mut all = BTreeSet::new();
+    // Nobody puts a key file or a JSON document into a URL.
+    if !secret.contains(char::is_control) && !secret.starts_with('{') {
+        // A password may have a `%` of its own, so the undecoded one is encoded too.
+        for plain in [&secret, &decoded] {
+            for kept in KEPT {
+                all.extend([false, true].map(|is_lower| encode(plain, kept, is_lower)));
+            }
+        }
+    }
     all.extend([secret, decoded]);
     all
 }
@@ -257,6 +262,17 @@ mod tests {
             ] {
                 assert!(found.contains(&spelling.into()), "{given}: {spelling}");
             }
+        }
+    }
+
+    #[test]
+    fn a_secret_is_known_as_a_server_would_put_it_into_a_url() {
+        for (given, encoded) in [
+            ("vmA5tSUg%6b&U", "vmA5tSUg%256b%26U"),
+            ("s58xmKZ\"wRN4", "s58xmKZ%22wRN4"),
+            ("https://a.example/q8Zr", "https%3A%2F%2Fa.example%2Fq8Zr"),
+        ] {
+            assert!(spellings(given.to_owned()).contains(encoded), "{given}");
         }
     }
 

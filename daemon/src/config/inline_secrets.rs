@@ -93,6 +93,10 @@ fn named_value<'t>(before: &str, text: &'t str) -> Option<&'t str> {
         return (is_random(text) && looks_generated(text.as_bytes())).then_some(text);
     }
     let (name, value) = text.split_once(['=', ':'])?;
+    // Twilio's server takes `ACCOUNT/KEY:SECRET`. The name of an image does not look generated.
+    if name.split('/').all(is_random) && is_random(value) {
+        return Some(value);
+    }
     let value = without_scheme(value.trim());
     let is_name = name
         .bytes()
@@ -117,6 +121,7 @@ mod tests {
             "remote|--header|Authorization: Bearer @",
             "server|postgres://app:@@db/orders",
             "server|hr/@@orcl",
+            "server|AC0a1b2c3d4e5f6a7b/SK9f8e7d6c5b4a3f2e:@",
             "remote|https://example.com/mcp?profile=work&api_key=@",
             "remote|--url=https://example.com/@/mcp",
         ] {
@@ -139,6 +144,7 @@ mod tests {
             "npx|-y|@example/server-k8s-v2|/srv/docs",
             "server|--project-key|PAYMENTS|--token-file|/etc/token",
             "server|--api-key|${KEY}|--token=$TOKEN|--password|--verbose",
+            "docker|run|example/server:8f14e45fceea467fa0e63b9d1c7a52b4",
             "server|--tenant-id|8f14e45f-ceea-467f-a0e6-3b9d1c7a52b4",
             "remote|https://example.com/mcp?token=${file:secrets/a1b2c3d4e5f6a7b8c9}",
         ] {
