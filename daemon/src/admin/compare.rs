@@ -53,7 +53,7 @@ pub(super) async fn compare(
         };
         let told = changes.iter().take(DIFFERENCES_MAX);
         let wider = told.clone().filter(|change| change.allows_more());
-        let mut differences = Vec::from_iter(changes.iter().map(ToString::to_string));
+        let mut differences: Vec<_> = changes.iter().map(ToString::to_string).collect();
         if has_old && old.is_none() {
             differences.push("the document before it cannot be read".to_owned());
         }
@@ -81,7 +81,10 @@ pub(super) async fn compare(
                 .map(ToString::to_string)
                 .collect(),
             grants_total: grants.len(),
-            remarks: Vec::from_iter(warnings.iter().map(|why| format!("warning: {why}"))),
+            remarks: warnings
+                .iter()
+                .map(|why| format!("warning: {why}"))
+                .collect(),
         }
     };
     spawn_blocking(work).await.unwrap_or_default()

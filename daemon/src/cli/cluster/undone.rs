@@ -33,7 +33,7 @@ pub(super) fn text(control: &Control, state_ms: u64, now_ms: u64) -> String {
     let valid = control.iter(Kind::Grant).filter(|grant| !is_revoked(grant));
     let mut names: Vec<String> = valid.map(|grant| plain(&grant.name)).collect();
     if names.is_empty() {
-        return text + "# It has no grant that is not revoked.\n";
+        return text + "# It stores no valid grant. The grants in your files apply as before.\n";
     }
     let more = names.len().saturating_sub(NAMED_MAX);
     names.truncate(NAMED_MAX);
