@@ -23,6 +23,8 @@ pub struct Found {
     pub charged: BTreeMap<(String, u64), u64>,
     /// Of those: without an audit line, because their node was killed.
     pub unwritten: usize,
+    /// Of those: charged in one window, and admitted only in the next.
+    pub waited_into_next: usize,
     /// All that was executed.
     pub executed: usize,
     /// What must not be.
@@ -71,6 +73,11 @@ pub fn judge(recorder: &Recorder, audits: &[PathBuf], judged: &Judged<'_>) -> Fo
                                 .wrong
                                 .push(format!("{id} has {amount}, and its node wrote {line}"));
                         }
+                        // During an upgrade, a call is charged to its limit's rolling form and then
+                        // to the fixed one. It may wait for that until the next window has begun.
+                        let has_waited = line["limits"][1]["window"] == window + 1;
+                        found.waited_into_next += usize::from(has_waited);
+                        let window = window + u64::from(has_waited);
                         *found.charged.entry((grant.to_owned(), window)).or_default() += amount;
                     }
                     _ => found

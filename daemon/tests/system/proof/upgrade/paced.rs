@@ -148,6 +148,8 @@ fn no_limit_is_exceeded_no_call_within_its_limit_is_denied_and_mixed_voters_agre
             max: MAX,
         };
         let found = judge(upstream.recorder(), &audits, &judged);
+        let waited = found.waited_into_next;
+        println!("{grants}: {waited} calls have waited into the next window");
         assert!(found.wrong.is_empty(), "{:#?}", found.wrong);
     }
     for (grant, _) in &sets[2].1 {
