@@ -1,5 +1,5 @@
 //! `daemon/tests/surface.txt` is a snapshot of every name that users can rely on. This updates it, and removes
-//! a name only if the changelog's unreleased part mentions it:
+//! a name only if the changelog's newest part mentions it:
 //!
 //! ```sh
 //! UPDATE=1 cargo test --workspace --test tidy surface
