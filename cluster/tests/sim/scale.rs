@@ -3,7 +3,7 @@
 //! own; network and disks take the times below. Then the leader is killed and comes back.
 //!
 //! ```text
-//! TOLLGATE_SIM_COUNTERS=1000000 cargo test … --test sim scale -- --nocapture    the table of docs/src/performance.md
+//! TOLLGATE_SIM_COUNTERS=1000000 cargo test … --test sim scale -- --nocapture    the figures of benches/README.md
 //! ```
 
 use super::{

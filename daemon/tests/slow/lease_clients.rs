@@ -1,4 +1,4 @@
-//! Lease clients far from the leader, and those whose data directory was copied. docs/src/performance.md has the figures
+//! Lease clients far from the leader, and those whose data directory was copied. benches/README.md has the figures
 //! that these tests print.
 
 use crate::link::Link;
