@@ -5,7 +5,9 @@ use super::inline_secrets;
 use crate::view::{HttpTarget, Server, Transport};
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use percent_encoding::percent_decode_str;
-use proto::mask::{Credential, is_secret_setting, looks_generated, names_secret, secrets_in};
+use proto::mask::{
+    Credential, is_secret_setting, is_service_key, looks_generated, names_secret, secrets_in,
+};
 use std::{collections::BTreeSet, sync::Arc};
 
 /// A shorter value would be masked in too many places where it means something else.
@@ -33,7 +35,8 @@ pub(crate) fn hidden(transport: &Transport, is_lifted: impl Fn(&str) -> bool) ->
         Transport::Http(target) => (header_values(target).collect(), target.url.to_string()),
         Transport::Stdio(target) => {
             let variables = target.env.iter().map(|(name, value)| (&**name, &**value));
-            (variables.collect(), target.command.join(" "))
+            let named = variables.chain(named_arguments(&target.command));
+            (named.collect(), target.command.join(" "))
         }
     };
     let mut found = Vec::new();
@@ -41,16 +44,40 @@ pub(crate) fn hidden(transport: &Transport, is_lifted: impl Fn(&str) -> bool) ->
         if is_lifted(name) {
             continue;
         }
-        if names_secret(name) {
+        if names_secret(name) || is_service_key(name, value) {
             found.extend(secrets_of(name, value, false));
         }
         let inside = secrets_in(value).into_iter();
         found.extend(inside.map(|place| value[place].to_owned()));
     }
-    found.retain(|value| value.len() >= GENERATED_BYTES_MIN && looks_generated(value.as_bytes()));
-    let spelled = with_values(&[], found);
+    found.retain(|value| {
+        value.len() >= GENERATED_BYTES_MIN && looks_generated(value.as_bytes()) || is_grouped(value)
+    });
+    // A server may repeat a password in groups without its spaces, or as a form encodes it.
+    let regrouped = |value: &String| ["", "+"].map(|gap| value.replace(char::is_whitespace, gap));
+    let regrouped: Vec<_> = found.iter().flat_map(regrouped).collect();
+    let spelled = with_values(&[], [found, regrouped].concat());
     let searched = spelled.iter().filter_map(|value| Credential::new(value));
     searched.collect()
+}
+
+/// The names and values in `--option VALUE`, `--option=VALUE` and `NAME=VALUE`.
+fn named_arguments<T: AsRef<str>>(command: &[T]) -> impl Iterator<Item = (&str, &str)> {
+    command.array_windows().filter_map(|[before, argument]| {
+        let (before, argument) = (before.as_ref(), argument.as_ref());
+        let takes_value = before.starts_with("--") && !before.starts_with("--no-");
+        let behind_option = (takes_value && !before.contains('=')).then_some((before, argument));
+        let is_name = |name: &str| quotable_name(name) == name;
+        let assigned = argument.split_once('=').filter(|(name, _)| is_name(name));
+        assigned.or(behind_option)
+    })
+}
+
+/// Whether a value is a password in groups, such as `hlif biud sclg otma`. Sixteen random letters
+/// may happen to look like words, so the form decides.
+fn is_grouped(value: &str) -> bool {
+    let is_group = |group: &str| group.len() == 4 && group.chars().all(char::is_alphanumeric);
+    value.split_whitespace().count() >= 4 && value.split_whitespace().all(is_group)
 }
 
 /// Adds values that are known to be secrets.
@@ -274,6 +301,19 @@ mod tests {
         ] {
             assert!(spellings(given.to_owned()).contains(encoded), "{given}");
         }
+    }
+
+    #[test]
+    fn arguments_are_named_like_variables() {
+        let line =
+            "server|--password|ab cd|--a-key=b|-e|C=d|--no-auth|e|--token|q8Zr3LkT0vXw7NbY2mH=";
+        let command: Vec<_> = line.split('|').collect();
+        assert!(named_arguments(&command).eq([
+            ("--password", "ab cd"),
+            ("--a-key", "b"),
+            ("C", "d"),
+            ("--token", "q8Zr3LkT0vXw7NbY2mH="),
+        ]));
     }
 
     #[test]

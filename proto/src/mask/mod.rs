@@ -67,5 +67,5 @@ pub use placeholder::{cut_sentence, is_written_back, without_partial_placeholder
 pub use randomness::looks_generated;
 pub use rule::{DataKind, Mask, MaskAction, MaskSide};
 pub use search::Unsearchable;
-pub use secret_names::{is_secret_setting, names_secret};
+pub use secret_names::{is_secret_setting, is_service_key, names_secret};
 pub use texts::{TextSource, Unscannable, edit_texts, texts_in, with_placeholder};

@@ -19,6 +19,9 @@ const SECRET_KEYS: &str = "api access secret private priv signing sign encryptio
 const OTHER_KEYS: &str = "public pub publishable anon site project space issue board team cache \
     partition sort primary foreign idempotency routing object s3 blob file gpg pgp host row \
     range hash index lookup map group message dedup feature flag config test";
+/// Before `key`, these name a thing whose id may be as long as the key of a service.
+const KEYED_THINGS: &str = "gsheet drive dataset collection form field list component kms";
+const SERVICE_KEY_BYTES_MIN: usize = 32;
 /// Before `token`, these make it the position in a list.
 const POSITIONS: &str = "page paging pagination next prev previous continuation continue cursor \
     sync skip delta resume scroll after before start end offset marker forward backward";
@@ -160,6 +163,28 @@ pub fn names_secret(name: &str) -> bool {
     }
 }
 
+/// Whether a setting is the key of a service, as `OPENAI_KEY` is. Many ids are called a key too.
+/// Those are short, or are named after what they identify, as `SPREADSHEET_KEY` is, or begin with
+/// their kind, as in `session:…`.
+pub fn is_service_key(name: &str, value: &str) -> bool {
+    let words = Words::of(name.as_bytes());
+    let words: SmallVec<&str, 8> = words.iter().collect();
+    let Some(last) = words.iter().rposition(|word| !lists(STILL_SECRET, word)) else {
+        return false;
+    };
+    let identifies = |word| {
+        [OTHER_KEYS, HANDLES, IDENTIFYING, KEYED_THINGS]
+            .iter()
+            .any(|list| lists(list, word))
+    };
+    let begins_with_kind = value
+        .split_once(':')
+        .is_some_and(|(kind, _)| kind.bytes().all(|byte| byte.is_ascii_alphabetic()));
+    matches!(words[..=last], [.., before, "key"] if !identifies(before))
+        && value.len() >= SERVICE_KEY_BYTES_MIN
+        && !begins_with_kind
+}
+
 /// Whether a variable, a header or a parameter has a secret as its whole value.
 pub fn is_secret_setting(name: &str, value: &str) -> bool {
     let value = value.trim();
@@ -289,6 +314,20 @@ mod tests {
         {
             assert_eq!(SecretName::of(name.as_bytes()), None, "{name}");
         }
+    }
+
+    #[test]
+    fn the_key_of_a_service_is_told_from_a_key_that_identifies() {
+        let long = GENERATED.repeat(2);
+        for name in "OPENAI_KEY x-rapidapi-key mapboxKey OPENAI_KEY_PROD".split(' ') {
+            assert!(is_service_key(name, &long), "{name}");
+        }
+        for name in "KEY FIGMA_FILE_KEY SPREADSHEET_KEY DRIVE_KEY OPENAI_KEY_ID".split(' ') {
+            assert!(!is_service_key(name, &long), "{name}");
+        }
+        assert!(is_service_key("ACME_KEY", &format!("{UUID}:{GENERATED}")));
+        assert!(!is_service_key("MEETING_KEY", GENERATED));
+        assert!(!is_service_key("REDIS_KEY", &format!("session:{long}")));
     }
 
     #[test]

@@ -182,6 +182,31 @@ fn no_reply_repeats_a_header_of_its_server_although_the_policy_has_no_mask() {
 }
 
 #[test]
+fn without_a_mask_a_command_keeps_a_services_key_and_a_password_in_groups() {
+    let [key, id] = [1, 2].map(|at| format!("{at}{}{}", generated(), generated()));
+    let password = "hlif biud sclg otma";
+    let env = json!({
+        "OPENAI_KEY": key, "GMAIL_APP_PASSWORD": password, "DB_PASSWORD": "not needed on this host",
+        "SPREADSHEET_KEY": id, "AIRTABLE_BASE_KEY": id, "STRIPE_PUBLISHABLE_KEY": id,
+    });
+    let server = json!({
+        "command": tollgate_binary(), "args": ["demo", "server", "--stdio"], "env": env, "same_user": true,
+    });
+    let grant = new_token();
+    let gate = Gate::start(&config(&server, json!({}), &[&grant]));
+    let echo = |message: &str| {
+        let client = gate.client("s", &grant);
+        text(&client.call("echo", json!({ "message": message })).message())
+    };
+    for secret in [&key, password, &password.replace(' ', "")] {
+        let echoed = echo(secret);
+        assert!(echoed.contains("[masked secret "), "{echoed}");
+    }
+    let ordinary = format!("{id} not needed on this host");
+    assert!(echo(&ordinary).contains(&ordinary), "{}", echo(&ordinary));
+}
+
+#[test]
 fn without_a_mask_a_command_keeps_its_secrets_but_no_ordinary_value_is_replaced() {
     let [key, password, option, id, handle] =
         [1, 2, 3, 4, 5].map(|at| format!("{at}{}", generated()));
