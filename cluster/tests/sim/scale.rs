@@ -1,9 +1,10 @@
 //! How leasing scales: five voters and up to 100 lease clients that lease up to a million counters. The cores are the real
 //! ones. The time that a voter's code takes on this machine passes in the simulation too, as if each voter had a core of its
 //! own; network and disks take the times below. Then the leader is killed and comes back.
+//! benches/README.md has the figures of this run:
 //!
 //! ```text
-//! TOLLGATE_SIM_COUNTERS=1000000 cargo test … --test sim scale -- --nocapture    the figures of benches/README.md
+//! TOLLGATE_SIM_COUNTERS=1000000 cargo test … --test sim scale -- --nocapture
 //! ```
 
 use super::{

@@ -1,5 +1,5 @@
-//! Lease clients far from the leader, and those whose data directory was copied. benches/README.md has the figures
-//! that these tests print.
+//! Lease clients far from the leader, and those whose data directory was copied.
+//! benches/README.md has the figures that these tests print.
 
 use crate::link::Link;
 use serde_json::{Value, json};
