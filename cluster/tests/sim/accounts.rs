@@ -137,7 +137,7 @@ pub struct QuotaAccounts {
 
 impl QuotaAccounts {
     pub fn new(plan: &Plan, scenes: Scenes, clients: BTreeSet<NodeId>) -> Self {
-        let key = |k: &super::plan::KeyPlan| {
+        let key = |k: &super::policy::KeyPlan| {
             let limit = plan.limits[k.limit];
             (k.key, limit.identity, limit.window())
         };
@@ -482,6 +482,23 @@ impl QuotaAccounts {
                 let how = format!("{out} are out of {in_force}");
                 return Err((allowances::FORGOTTEN_COUNT, how));
             }
+        }
+        self.check_keys(ask, window)
+    }
+
+    /// A window has quota for at most `keys_max` values of a key.
+    fn check_keys(&self, ask: &LeaseRequest, window: LimitWindow) -> Result<(), Broken> {
+        let Some(group) = ask.group else {
+            return Ok(());
+        };
+        let keys = self.keys_of(window).into_iter();
+        let books = keys.filter_map(|key| self.accounts.get(&(key, window.window)));
+        let granted = books
+            .filter(|book| !book.was_reset && book.out() > 0)
+            .count();
+        if granted > group.keys_max as usize {
+            let how = format!("{granted} keys in {window:?}");
+            return Err(("a window has at most keys_max keys", how));
         }
         Ok(())
     }

@@ -1,7 +1,14 @@
 //! Calls, as the limiter admits them: one clock reading per call, one wait per limit, and a refused call gives
 //! everything back.
 
-use super::{accounts::Taken, clock::MS, event::Event, scenes::Scene, world::World};
+use super::{
+    accounts::Taken,
+    clock::MS,
+    event::Event,
+    policy::{Mode, Terms},
+    scenes::Scene,
+    world::World,
+};
 use proto::{
     control::Kind,
     limit::{
@@ -30,6 +37,10 @@ struct Call {
     grant: Option<&'static str>,
     /// Counters and amounts, in the order in which they are charged.
     charges: Vec<(usize, u64)>,
+    /// How many of the charges it has passed.
+    passed: usize,
+    /// The terms in force when it was evaluated. It keeps them while it waits.
+    terms: Vec<Terms>,
     /// Counter, number of its bucket, session, and units.
     tickets: Vec<(usize, u64, NodeSession, Ticket)>,
     /// The clock reading of the call.
@@ -48,6 +59,13 @@ impl Calls {
     /// How many calls wait for quota.
     pub fn waiting(&self) -> u64 {
         self.waiting.len() as u64
+    }
+
+    /// How many units of a key those calls need.
+    pub fn waiting_units(&self, index: usize) -> u64 {
+        let waiting = self.waiting.iter().filter(|((of, _), _)| *of == index);
+        let calls = waiting.map(|(_, id)| &self.running[id]);
+        calls.map(|call| call.charges[call.passed].1).sum()
     }
 }
 
@@ -73,6 +91,8 @@ impl World {
         let call = Call {
             grant,
             charges,
+            passed: 0,
+            terms: Vec::new(),
             tickets: Vec::new(),
             read,
             read_true_ns,
@@ -90,10 +110,11 @@ impl World {
         let Some(gateway) = self.gateway(host) else {
             return;
         };
-        let Some(call) = gateway.calls.running.get(&id) else {
+        let Some(call) = gateway.calls.running.get_mut(&id) else {
             return;
         };
         let is_defined = gateway.in_force.is_some();
+        call.terms = gateway.in_force.clone().unwrap_or_default();
         if let Some(name) = call.grant {
             let is_fresh = gateway
                 .fresh_ns
@@ -127,12 +148,14 @@ impl World {
             let Some(call) = gateway.calls.running.get_mut(&id) else {
                 return;
             };
-            let (true, Some((index, amount))) = (
-                call.tickets.len() < call.charges.len(),
-                call.charges.get(call.tickets.len()).copied(),
-            ) else {
+            let Some((index, amount)) = call.charges.get(call.passed).copied() else {
                 return self.call_admitted(host, id);
             };
+            let terms = call.terms[plan.keys[index].limit];
+            if terms.mode == Mode::Absent {
+                call.passed += 1;
+                continue;
+            }
             let round_trip = gateway.client.round_trip();
             let counter = &mut gateway.counters[index];
             let ticket = match counter.bucket.try_take(amount, call.read) {
@@ -140,17 +163,17 @@ impl World {
                 None => {
                     let until_ns = now.boot_ns + WAIT_MAX_NS;
                     counter.holder.set_round_trip(round_trip);
-                    let subject = plan.subject(index, &gateway.wanted);
+                    let subject = plan.subject(index, &call.terms);
                     counter.holder.set_subject(subject);
                     let ledger_ms = gateway.clock.ledger_ms(now);
-                    if plan.limits[plan.keys[index].limit].takes_allowances()
+                    if plan.limit_of(index).takes_allowances(terms)
                         && let Some(allowance) = gateway.allowances.serve(&subject, ledger_ms, now)
                     {
                         (counter.holder).adopt_allowance(&counter.bucket, &allowance, amount, now);
                     }
                     match counter.holder.wait(&counter.bucket, amount, until_ns, now) {
                         Wait::Admitted(ticket) => ticket,
-                        Wait::Denied(denial) => return self.call_refused(host, id, Some(denial)),
+                        Wait::Denied(denial) => return self.charge_denied(host, id, denial),
                         Wait::Pending(call) if gives_up => {
                             counter.holder.cancel(&counter.bucket, call, now);
                             self.note(Scene::GaveUp);
@@ -185,9 +208,13 @@ impl World {
         };
         let number = gateway.counters[index].bucket_number;
         call.tickets.push((index, number, session, ticket));
+        call.passed += 1;
         let read_true_ns = call.read_true_ns;
         let paused = self.hosts[host].resumed_ns >= read_true_ns && self.hosts[host].resumed_ns > 0;
         self.took(&taken, paused);
+        if self.plan.fitting.is_some() {
+            self.fitting_took((host, id), &taken);
+        }
         let (now_ms, call) = (self.true_ms(), (host, self.hosts[host].run, id));
         let early_ms = if was_waiting {
             0
@@ -217,18 +244,37 @@ impl World {
         let Some(id) = gateway.calls.waiting.remove(&(index, call)) else {
             return self.fail("a call is answered once", format!("{call:?} {answer:?}"));
         };
+        // The window of the call's next limit may have ended during the wait.
+        let now = self.now(host);
+        if let Some(call) = (self.gateway(host)).and_then(|g| g.calls.running.get_mut(&id)) {
+            call.read = now;
+        }
         match answer {
             Ok(ticket) => {
                 self.call_took(host, id, index, ticket, true);
-                // The window of the call's next limit may have ended during the wait.
-                let now = self.now(host);
-                if let Some(call) = (self.gateway(host)).and_then(|g| g.calls.running.get_mut(&id))
-                {
-                    call.read = now;
-                }
                 self.call_takes_more(host, id);
             }
-            Err(denial) => self.call_refused(host, id, Some(denial)),
+            Err(denial) => self.charge_denied(host, id, denial),
+        }
+    }
+
+    /// A limit has no room for the call's next charge. In shadow mode the call goes on without it.
+    fn charge_denied(&mut self, host: usize, id: u64, denial: QuotaDenial) {
+        let plan = std::rc::Rc::clone(&self.plan);
+        let Some(call) = (self.gateway(host)).and_then(|g| g.calls.running.get_mut(&id)) else {
+            return;
+        };
+        let (charge, arrived_ns) = (call.charges[call.passed], call.read_true_ns);
+        let is_shadow = call.terms[plan.keys[charge.0].limit].mode == Mode::Shadow;
+        call.passed += 1;
+        if plan.fitting.is_some() {
+            self.fitting_denied(charge, denial, arrived_ns);
+        }
+        if is_shadow {
+            self.note(Scene::Shadowed);
+            self.call_takes_more(host, id);
+        } else {
+            self.call_refused(host, id, Some(denial));
         }
     }
 
@@ -245,6 +291,7 @@ impl World {
             Some(QuotaDenial::Limit { lost: 0, .. }) => Scene::Limited,
             Some(QuotaDenial::Limit { .. }) => Scene::LimitedByLoss,
             Some(QuotaDenial::Held) => Scene::Held,
+            Some(QuotaDenial::Keys { .. }) => Scene::KeysFull,
             _ => Scene::Unreachable,
         });
         if !call.tickets.is_empty() {
@@ -257,9 +304,7 @@ impl World {
         if self.plan.fleet.is_some() {
             return self.fleet_refused(call.charges[0].0, denial);
         }
-        if self.plan.is_fitting {
-            return self.fitting_refused(denial, call.read_true_ns);
-        }
+        self.fitting_undone(host, id);
         if self.plan.is_calm {
             return self.calm_refused(call.charges[0].1, denial);
         }
@@ -272,6 +317,10 @@ impl World {
         }
         for ticket in call.tickets {
             self.give_back(host, id, ticket, None, now);
+        }
+        if call.retry_until_ns.is_some() && matches!(denial, Some(QuotaDenial::Keys { .. })) {
+            // Another rule denies this caller, so its limit owes it nothing.
+            return self.probe_admitted(call.charges[0].0);
         }
         let retry = call
             .retry_until_ns
@@ -290,8 +339,8 @@ impl World {
     fn call_admitted(&mut self, host: usize, id: u64) {
         self.note(Scene::Admitted);
         let long = self.rng.below(10) == 0;
-        let work_ns = if self.plan.is_fitting {
-            self.fitting_admitted((host, id))
+        let work_ns = if self.plan.fitting.is_some() {
+            self.fitting_work_ns()
         } else {
             (1 + self.rng.below(if long { 4_000 } else { 100 })) * MS
         };
@@ -314,7 +363,7 @@ impl World {
             .gateway(host)
             .into_iter()
             .flat_map(|own| &own.calls.running);
-        let admitted = calls.filter(|(_, call)| call.tickets.len() == call.charges.len());
+        let admitted = calls.filter(|(_, call)| call.passed == call.charges.len());
         let ids: Vec<u64> = admitted.map(|(id, _)| *id).collect();
         for id in ids {
             self.later(1, Event::Settle { host, run, id });
@@ -326,7 +375,7 @@ impl World {
         let refunds = self.rng.below(1_000) < self.plan.refunds || self.calm_crosses_refill(host);
         let refunds = refunds || self.fitting.is_failing;
         if self.fitting.is_failing {
-            self.fitting_failed((host, id));
+            self.fitting_undone(host, id);
         }
         let now = self.now(host);
         let Some(gateway) = self.gateway(host) else {
@@ -338,7 +387,8 @@ impl World {
         let mut refunded = 0;
         if refunds && call.retry_until_ns.is_none() {
             for ticket in call.tickets {
-                refunded += self.give_back(host, id, ticket, Some(u64::MAX), now);
+                let refund_max = self.plan.limit_of(ticket.0).refund_max;
+                refunded += self.give_back(host, id, ticket, Some(refund_max), now);
             }
         }
         if self.plan.is_calm {
@@ -370,7 +420,13 @@ impl World {
             return 0;
         }
         let is_back = match refund_max {
-            Some(most) => c.holder.refund(&c.bucket, ticket, most, now) == Settled::Refunded,
+            Some(most) => match c.holder.refund(&c.bucket, ticket, most, now) {
+                Settled::RefundBound => {
+                    self.note(Scene::RefundBounded);
+                    return 0;
+                }
+                settled => settled == Settled::Refunded,
+            },
             None => c.holder.roll_back(&c.bucket, ticket, now),
         };
         if is_back {

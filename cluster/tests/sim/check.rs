@@ -69,6 +69,8 @@ pub struct Check {
     term: u64,
     /// Greatest permitted delay if no clock jumps.
     lag_max_ms: Option<i64>,
+    /// A limit has a `key`.
+    has_keys: bool,
     /// Changes of the control plane: the name at each version, and whether it exists since then.
     control: BTreeMap<u64, (String, bool)>,
     /// Versions whose commit was reported to operators, and when.
@@ -90,7 +92,7 @@ impl Check {
         oracle.set_rules_max(u32::MAX);
         let jumps = !plan.disturbances.contains(&Disturbance::ClockJump);
         // Within a term replicated time follows a boot clock, which drifts by up to a part in 5,000.
-        let is_long = plan.fleet.is_some() || plan.is_fitting;
+        let is_long = plan.fleet.is_some() || plan.fitting.is_some();
         let calls_ms = if is_long { 600_000 } else { 0 };
         let drift_ms = ((plan.sleep_ns / MS + calls_ms) / 5_000) as i64;
         let roles = oracle.members().map(|(node, entry)| (node, entry.role));
@@ -111,6 +113,7 @@ impl Check {
             elected_ns: 0,
             term: 0,
             lag_max_ms: jumps.then_some(plan.skew_ms + TRUE_MS + drift_ms),
+            has_keys: plan.limits.iter().any(|limit| limit.keys_max.is_some()),
             control: BTreeMap::new(),
             acknowledged: Vec::new(),
             departing: BTreeSet::new(),
@@ -229,7 +232,7 @@ impl Check {
         let before_ms = self.oracle.now_ms();
         let rules = self.oracle.rules_version();
         if batch.commands.is_empty() {
-            match idle::reason(&self.oracle, index, batch) {
+            match idle::reason(&self.oracle, index, batch, self.has_keys) {
                 Some(scene) => self.scenes.note(scene),
                 None => self.fail(
                     idle::NO_NEEDLESS_WRITE,

@@ -243,13 +243,7 @@ impl World {
 
     fn redefine(&mut self) {
         let limit = self.rng.below(self.plan.limits.len() as u64) as usize;
-        let usual = self.plan.limits[limit].max;
-        let max = match self.rng.below(4) {
-            0 => usual,
-            1 => usual * 2,
-            2 => usual.div_ceil(2),
-            _ => 1 + self.rng.below(usual),
-        };
+        let terms = self.plan.limits[limit].changed_terms(&mut self.rng);
         let together = self.rng.below(2) == 0;
         for host in 0..self.hosts.len() {
             let most_ns = if together { 50 * MS } else { 3 * SECOND };
@@ -257,7 +251,7 @@ impl World {
             let run = self.hosts[host].run;
             // A stopped node finds it in its configuration at the next start.
             if self.hosts[host].process.is_none() {
-                self.hosts[host].wanted[limit] = max;
+                self.hosts[host].wanted[limit] = terms;
             } else {
                 self.later(
                     delay_ns,
@@ -265,7 +259,7 @@ impl World {
                         host,
                         run,
                         limit,
-                        max,
+                        terms,
                     },
                 );
             }

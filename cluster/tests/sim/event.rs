@@ -1,6 +1,6 @@
 //! Events and their queue.
 
-use super::{disk::Chunks, failing::FailingPlan, fleet::FleetPlan, net::Packet};
+use super::{disk::Chunks, failing::FailingPlan, fleet::FleetPlan, net::Packet, policy::Terms};
 use cluster::machine::Manifest;
 use proto::command::NodeId;
 use raft::eraftpb::Message;
@@ -60,8 +60,12 @@ pub enum Event {
         plan: FleetPlan,
         index: usize,
     },
-    /// The next parallel calls under a rolling limit arrive.
+    /// The next parallel calls of a healthy fleet arrive.
     Burst,
+    /// The next call of the steady agent of this key arrives.
+    SteadyCall {
+        index: usize,
+    },
     /// The next step of a paced run's incident.
     Incident {
         step: u64,
@@ -101,7 +105,7 @@ pub enum Event {
         host: usize,
         run: u32,
         limit: usize,
-        max: u64,
+        terms: Terms,
     },
     /// A process that was stopped cleanly ends, at the latest at this time.
     Leave {

@@ -203,8 +203,8 @@ fn can_show(plan: &Plan, fault: Fault, invariant: &str) -> bool {
         ELECTION_DENIES_NOBODY | TRUE_DENIAL | NO_VAIN_WAIT => {
             plan.incident == Some(Incident::LeaderKilled)
         }
-        IN_SPAN => plan.limits[0].is_rolling,
-        FITS_THE_SPAN => plan.is_fitting,
+        IN_SPAN => plan.limits.iter().any(|limit| limit.is_rolling),
+        FITS_THE_SPAN => plan.fitting.is_some(),
         BOUNDED_LOSS => plan.incident == Some(Incident::Crashes),
         LOWERED => plan.incident == Some(Incident::Lowered),
         FITTING_IS_ADMITTED | SLOW_LEADER_IS_KEPT | COUNTS_FROM_RESET => plan.is_calm,

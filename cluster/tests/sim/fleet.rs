@@ -5,7 +5,8 @@
 use super::{
     clock::{MS, SECOND},
     event::Event,
-    plan::{KeyPlan, LimitPlan, Plan},
+    plan::Plan,
+    policy::{KeyPlan, LimitPlan},
     scenes::Scene,
     seeds::run_with,
     world::World,
@@ -51,14 +52,10 @@ impl FleetPlan {
     }
 
     fn plan(self) -> Plan {
-        let plan = Plan::new(1).healthy(self.nodes);
+        let plan = Plan::new(4).healthy(self.nodes);
         let limit = LimitPlan {
-            window_ms: 60_000,
-            max: 30,
-            amount: 1,
-            is_read: false,
             is_rolling: self.is_rolling,
-            ..plan.limits[0]
+            ..LimitPlan::plain(60_000, 30)
         };
         let key = |key: u128| KeyPlan {
             key: CounterKey(1_000 + key),

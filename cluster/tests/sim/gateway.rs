@@ -2,7 +2,8 @@
 //! replaces the limiter and the handle, but uses the real cores.
 
 use super::{
-    calls::Calls, clock::SECOND, marks::MarkPurpose, plan::Plan, scenes::Scene, world::World,
+    calls::Calls, clock::SECOND, marks::MarkPurpose, plan::Plan, policy::Terms, scenes::Scene,
+    world::World,
 };
 use cluster::{
     client::{Action, Client, ClientSettings, NONCE_SPARE_BITS},
@@ -16,7 +17,7 @@ use proto::{
     limit::{
         bucket::Bucket,
         lease::{AllowanceRequest, Allowances, Holder, LeaseReturn, Message, Outbox},
-        ledger::{Definition, LimitWindow, NodeSession, Refusal},
+        ledger::{LimitWindow, NodeSession, Refusal},
     },
     time::Now,
 };
@@ -47,7 +48,7 @@ pub enum SentRequest {
     Release(NodeSession, Vec<LimitWindow>),
     Define {
         revision: u64,
-        max: Vec<u64>,
+        terms: Vec<Terms>,
     },
     /// Boot clock before the request.
     Fresh(u64),
@@ -66,9 +67,9 @@ pub struct Gateway {
     pending: BTreeMap<u64, SentRequest>,
     pub calls: Calls,
     /// The configured limits, and those that the ledger has confirmed. Calls are admitted only under the latter.
-    pub wanted: Vec<u64>,
+    pub wanted: Vec<Terms>,
     revision: u64,
-    pub in_force: Option<Vec<u64>>,
+    pub in_force: Option<Vec<Terms>>,
     pub control: Control,
     /// Boot clock before the last request that a majority confirmed.
     pub fresh_ns: Option<u64>,
@@ -103,7 +104,7 @@ impl Gateway {
         starts: u64,
         voters: Vec<NodeId>,
         rules_max: u32,
-        wanted: Vec<u64>,
+        wanted: Vec<Terms>,
         seed: u64,
         now: Now,
     ) -> Self {
@@ -206,11 +207,7 @@ impl Gateway {
             .limits
             .iter()
             .zip(&self.wanted)
-            .map(|(limit, max)| Definition {
-                identity: limit.identity,
-                window: limit.window(),
-                max: *max,
-            })
+            .filter_map(|(limit, terms)| limit.definition(*terms))
             .collect();
         let request = Request::Define {
             session,
@@ -220,7 +217,7 @@ impl Gateway {
         };
         let pending = SentRequest::Define {
             revision: self.revision,
-            max: self.wanted.clone(),
+            terms: self.wanted.clone(),
         };
         self.send_request(request, TIMEOUT_NS, pending, now);
     }
@@ -331,8 +328,6 @@ impl World {
         if let Some(gateway) = self.gateway(host) {
             gateway.session = Some(session);
             gateway.allowances.set_session(session);
-            let short = plan.limits.iter().filter(|limit| limit.takes_allowances());
-            (gateway.allowances).define(short.map(|limit| (limit.identity, limit.window())));
             gateway.in_force = None;
             for counter in &mut gateway.counters {
                 counter.holder.set_session(&counter.bucket, session);
@@ -385,10 +380,10 @@ impl World {
                     gateway.allowances.released(session, &windows);
                 }
             }
-            (SentRequest::Define { revision, max }, Some(Response::Done { at })) => {
+            (SentRequest::Define { revision, terms }, Some(Response::Done { at })) => {
                 gateway.clock.update(at, now);
                 if revision == gateway.revision {
-                    gateway.activate(&plan, max, now);
+                    gateway.activate(&plan, terms, now);
                 }
             }
             (SentRequest::Define { revision, .. }, response) => {

@@ -24,13 +24,19 @@ pub enum Sleep {
 }
 
 /// Why this state needs a batch without commands, if it does.
-pub fn reason(machine: &Machine, index: u64, batch: &Batch) -> Option<Scene> {
+pub fn reason(machine: &Machine, index: u64, batch: &Batch, has_keys: bool) -> Option<Scene> {
     if batch.now_ms >= machine.now_ms() + MARK_INTERVAL_MS {
         return Some(Scene::TimeMarked);
     }
     // Of the windows that count as used up, reads show only the last end.
     let is_used_up = machine.ledger().used_up().is_some();
-    (is_used_up || differs_after(machine, index, batch)).then_some(Scene::EndWritten)
+    // No read shows the count of a rolling limit's keys, which ends before their counters do.
+    let keys_end = has_keys
+        && machine
+            .ledger()
+            .next_end_ms()
+            .is_some_and(|ms| ms <= batch.now_ms);
+    (is_used_up || keys_end || differs_after(machine, index, batch)).then_some(Scene::EndWritten)
 }
 
 /// Whether a batch changes what reads show of counters and approvals.

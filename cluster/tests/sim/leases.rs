@@ -5,6 +5,7 @@ use super::{
     clock::{MS, SECOND},
     gateway::{Gateway, LEASE_TIMEOUT_NS, SentRequest},
     plan::Plan,
+    policy::Terms,
     scenes::Scene,
     world::World,
 };
@@ -25,11 +26,15 @@ use proto::{
 const CLOSE_NS: u64 = 5 * SECOND;
 
 impl Gateway {
-    /// The ledger has confirmed these maxima.
-    pub fn activate(&mut self, plan: &Plan, max: Vec<u64>, now: Now) {
-        let former = self.in_force.replace(max.clone()).unwrap_or_default();
+    /// The ledger has confirmed these terms.
+    pub fn activate(&mut self, plan: &Plan, terms: Vec<Terms>, now: Now) {
+        let former = self.in_force.replace(terms.clone()).unwrap_or_default();
+        let limits = plan.limits.iter().zip(&terms);
+        let short = limits.filter(|(limit, terms)| limit.takes_allowances(**terms));
+        self.allowances
+            .define(short.map(|(limit, _)| (limit.identity, limit.window())));
         for (at, limit) in plan.limits.iter().enumerate() {
-            if former.get(at) != Some(&max[at]) {
+            if former.get(at) != Some(&terms[at]) {
                 self.give_up(|identity| identity == limit.identity, now);
             }
         }
@@ -202,7 +207,9 @@ impl Gateway {
             let counters = self.counters.iter_mut();
             for c in counters.filter(|c| c.holder.subject().key == request.request.key) {
                 c.holder.handle_response(&c.bucket, request, &response, now);
-                if self.allowances.covers(&c.holder) {
+                if c.holder.subject().group.is_some() {
+                    c.holder.forgo_renewal();
+                } else if self.allowances.covers(&c.holder) {
                     c.holder.rely_on_allowance();
                 }
             }

@@ -4,7 +4,7 @@
 //! (`workload.rs`). Every tenth seed has no failures, and judges each denial instead (`calm.rs`), and
 //! as many have paced callers and one incident (`paced.rs`). In others no
 //! call arrives for a while (`idle.rs`), or disks are very slow or hang (`failing.rs`), or each
-//! denial of a rolling limit is judged (`fitting.rs`). `fleet.rs` counts the calls that wait on up
+//! denial is judged (`fitting.rs`). `policy.rs` draws the limits. `fleet.rs` counts the calls that wait on up
 //! to 24 nodes.
 //!
 //! ```text
@@ -41,6 +41,7 @@ mod marks;
 mod net;
 mod paced;
 mod plan;
+mod policy;
 mod scale;
 mod scenes;
 mod seeds;

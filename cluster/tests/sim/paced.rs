@@ -5,6 +5,7 @@
 use super::{
     clock::{MS, SECOND},
     event::Event,
+    policy::{Mode, Terms},
     scenes::Scene,
     world::World,
 };
@@ -148,7 +149,10 @@ impl World {
                     host: leader,
                     run: self.hosts[leader].run,
                     limit: 0,
-                    max: LOWERED_MAX,
+                    terms: Terms {
+                        max: LOWERED_MAX,
+                        mode: Mode::Enforced,
+                    },
                 };
                 self.later(0, configure);
             }

@@ -3,12 +3,14 @@
 use super::{
     clock::{MS, SECOND},
     failing::FailingPlan,
+    fitting::FittingPlan,
     fleet::FleetPlan,
     net::Weather,
     paced::{self, Incident},
+    policy::{self, KeyPlan, LimitPlan, Mode, Terms, pick},
 };
 use cluster::{clock::MARK_INTERVAL_MS, rng::Rng};
-use proto::limit::{CounterKey, Identity, Window, lease::Subject, ledger::Bounds};
+use proto::limit::{CounterKey, lease::Subject, ledger::Bounds};
 use std::ops::Range;
 
 /// Disturbances and operators' actions. Each seed uses only some of them, because rare faults would otherwise be hidden
@@ -32,7 +34,7 @@ pub enum Disturbance {
     ClockJump,
     /// A disk is slow.
     SlowDisk,
-    /// A policy's `max` changes, on all nodes or on one after the other.
+    /// A limit's `max` or mode changes, or it is added or removed, on all nodes or on one after the other.
     Redefine,
     Operate,
     /// A grant is created or revoked.
@@ -69,45 +71,8 @@ const DEEDS: [Disturbance; 17] = [
     Disturbance::Scale,
 ];
 
-/// Mostly short windows, because mistakes occur at their borders.
-const WINDOWS_MS: [u64; 11] = [
-    1_000, 1_000, 2_000, 2_000, 2_000, 2_000, 3_000, 3_000, 5_000, 10_000, LONG_MS,
-];
-/// A window that is too long for allowances, and whose end a run often sees.
-pub const LONG_MS: u64 = 61_000;
-
-#[derive(Clone, Copy, Debug)]
-pub struct LimitPlan {
-    pub identity: Identity,
-    pub window_ms: u64,
-    pub max: u64,
-    /// Largest amount of a usual call.
-    pub amount: u64,
-    /// A condition reads it.
-    pub is_read: bool,
-    pub is_rolling: bool,
-}
-
-impl LimitPlan {
-    pub fn takes_allowances(&self) -> bool {
-        self.window().is_short() && !self.is_read
-    }
-
-    pub fn window(&self) -> Window {
-        if self.is_rolling {
-            Window::Rolling(self.window_ms)
-        } else {
-            Window::Duration(self.window_ms)
-        }
-    }
-}
-
-#[derive(Clone, Copy, Debug)]
-pub struct KeyPlan {
-    pub key: CounterKey,
-    /// Index of its limit.
-    pub limit: usize,
-}
+/// A run that starts this much later sees the end of no hour and of no day.
+const WITHIN_HOUR_MS: u64 = 120_000;
 
 #[derive(Clone, Debug)]
 pub struct Plan {
@@ -124,6 +89,9 @@ pub struct Plan {
     pub chaos_ns: u64,
     /// Calls per second and node.
     pub calls_per_s: u64,
+    /// The callers of each counter keep to one node for this long, and then move to another.
+    /// Otherwise they call all nodes.
+    pub stay_ns: Option<u64>,
     /// True time 0, milliseconds since 1970.
     pub start_ms: u64,
     /// Greatest error of a wall clock, except for clocks that jump.
@@ -143,8 +111,8 @@ pub struct Plan {
     pub failing: Option<FailingPlan>,
     /// Agents stay below their limit on any number of nodes, and their waits are counted.
     pub fleet: Option<FleetPlan>,
-    /// Nothing fails, and each denial of a rolling limit is judged.
-    pub is_fitting: bool,
+    /// Nothing fails, and each denial is judged.
+    pub fitting: Option<FittingPlan>,
     /// [`Disturbance::SlowDisk`] makes a sync take seconds.
     pub has_long_syncs: bool,
     /// No call arrives during this part of the disturbances.
@@ -157,36 +125,14 @@ impl Plan {
     /// Derives the plan from its seed.
     pub fn new(seed: u64) -> Self {
         let mut rng = Rng::new(seed);
-        let pick = |rng: &mut Rng, from: &[u64]| from[rng.below(from.len() as u64) as usize];
         let voters = pick(&mut rng, &[1, 3, 3, 3, 3, 3, 5]);
         let clients = match voters {
             1 => 1 + rng.below(3),
             _ => rng.below(3),
         };
         let calls_per_s = 4 + rng.below(10);
-        let mut limits = Vec::new();
-        let mut keys = Vec::new();
-        for limit in 0..1 + rng.below(2) {
-            let window_ms = pick(&mut rng, &WINDOWS_MS);
-            let max = pick(&mut rng, &[1, 7, 30, 30, 1_000, 1 << 42]);
-            let keyed = 1 + u64::from(rng.below(3) == 0);
-            // About twice the available quota.
-            let calls = (voters + clients) * calls_per_s * window_ms / 1_000 / keyed;
-            limits.push(LimitPlan {
-                identity: Identity(100 + u128::from(limit)),
-                window_ms,
-                max,
-                amount: (max * 4 / calls.max(1)).max(1),
-                is_read: rng.below(6) == 0,
-                is_rolling: false,
-            });
-            for key in 0..keyed {
-                keys.push(KeyPlan {
-                    key: CounterKey(u128::from(1_000 * (limit + 1) + key)),
-                    limit: limit as usize,
-                });
-            }
-        }
+        let all_calls_per_s = (voters + clients) * calls_per_s;
+        let (limits, keys) = policy::draw(&mut rng, &policy::ANY_WINDOW_MS, all_calls_per_s);
         // Two or three kinds of disturbances are more common than all of them.
         let density = pick(&mut rng, &[150, 150, 300, 500]);
         let mut disturbances: Vec<Disturbance> = DEEDS
@@ -232,8 +178,11 @@ impl Plan {
             weather,
             chaos_ns: (6 + rng.below(8 + long)) * SECOND,
             calls_per_s,
-            start_ms: 1_785_000_000_000 + rng.below(100_000),
-            skew_ms: pick(&mut rng, &[0, 20, 200]) as i64,
+            stay_ns: (rng.below(3) == 0).then(|| (500 + rng.below(3_000)) * MS),
+            start_ms: policy::CALENDAR_BORDER_MS
+                - pick(&mut rng, &[0, 0, 30_000])
+                - rng.below(15_000),
+            skew_ms: pick(&mut rng, &[0, 20, 200]),
             freshness_ns: (1 + rng.below(5)) * SECOND,
             snapshot_after_bytes: pick(&mut rng, &[1 << 10, 8 << 10, 64 << 10]),
             refunds: pick(&mut rng, &[0, 50, 300]),
@@ -243,7 +192,7 @@ impl Plan {
             incident: None,
             failing: None,
             fleet: None,
-            is_fitting: false,
+            fitting: None,
             has_long_syncs: seed.is_multiple_of(20),
 
             lull_ns: 0..0,
@@ -252,10 +201,11 @@ impl Plan {
         match seed % 10 {
             7 if seed % 50 == 47 => plan.failing(&mut rng),
             9 if seed % 50 == 49 => plan.fitting(&mut rng),
+            1 if seed % 20 == 1 => plan.fitting(&mut rng),
             9 => plan.calm(&mut rng),
             7 => plan.paced(&mut rng),
             3 | 6 => plan.idle(&mut rng),
-            2 | 8 => plan.rolling(),
+            2 | 8 => plan.changing(),
             _ => plan,
         }
     }
@@ -275,9 +225,9 @@ impl Plan {
         }
     }
 
-    /// The same cluster, whose first limit is rolling.
-    fn rolling(mut self) -> Self {
-        self.limits[0].is_rolling = true;
+    /// The same cluster, whose policy changes while it runs.
+    fn changing(mut self) -> Self {
+        self.need(&[Disturbance::Redefine]);
         self
     }
 
@@ -303,16 +253,20 @@ impl Plan {
         // Of a larger limit, nodes keep a part after the smallest calls.
         let scale = 1 + 99 * rng.below(2);
         let limit = LimitPlan {
-            window_ms: 3_600_000,
-            max: scale * (10 + rng.below(50)),
             amount: scale * (2 + rng.below(8)),
-            ..self.limits[0]
+            mode: if rng.below(6) == 0 {
+                Mode::Read
+            } else {
+                Mode::Enforced
+            },
+            ..LimitPlan::plain(3_600_000, scale * (10 + rng.below(50)))
         };
         Self {
             limits: vec![limit],
             disturbances: Vec::new(),
             chaos_ns: 0,
             is_calm: true,
+            start_ms: self.start_ms + WITHIN_HOUR_MS,
             ..self
         }
     }
@@ -324,13 +278,7 @@ impl Plan {
             0 => (86_400_000, [40, 1_000, 20_000]),
             _ => (paced::WINDOW_MS, [30, 30, 200]),
         };
-        let limit = LimitPlan {
-            window_ms,
-            max: maxima[rng.below(3) as usize],
-            amount: 1,
-            is_read: false,
-            ..self.limits[0]
-        };
+        let limit = LimitPlan::plain(window_ms, pick(rng, &maxima));
         let key = |key: u128| KeyPlan {
             key: CounterKey(1_000 + key),
             limit: 0,
@@ -345,6 +293,7 @@ impl Plan {
             refunds: 0,
             tick_ms: 100,
             far_ns: 0,
+            start_ms: self.start_ms + WITHIN_HOUR_MS,
             incident: Some(Incident::ALL[rng.below(Incident::ALL.len() as u64) as usize]),
             ..self
         }
@@ -354,13 +303,8 @@ impl Plan {
     fn failing(self, rng: &mut Rng) -> Self {
         let failing = FailingPlan::new(rng);
         let paced = self.paced(rng);
-        let limit = LimitPlan {
-            window_ms: 86_400_000,
-            max: 20_000,
-            ..paced.limits[0]
-        };
         Self {
-            limits: vec![limit],
+            limits: vec![LimitPlan::plain(86_400_000, 20_000)],
             incident: None,
             failing: Some(failing),
             ..paced
@@ -369,22 +313,19 @@ impl Plan {
 
     /// Whether callers give up, and many things fail at once.
     pub fn is_stormy(&self) -> bool {
-        let is_healthy = self.is_calm || self.is_fitting || self.fleet.is_some();
+        let is_healthy = self.is_calm || self.fitting.is_some() || self.fleet.is_some();
         !is_healthy && self.incident.is_none() && self.failing.is_none()
     }
 
-    /// What the holder of a key leases from, on a node that has these maxima.
-    pub fn subject(&self, index: usize, maxima: &[u64]) -> Subject {
-        let key = self.keys[index];
-        let limit = self.limits[key.limit];
-        Subject {
-            identity: limit.identity,
-            key: key.key,
-            window: limit.window(),
-            group: None,
-            max: maxima[key.limit],
-            is_read: limit.is_read,
-        }
+    /// The limit of the key with this index.
+    pub fn limit_of(&self, index: usize) -> LimitPlan {
+        self.limits[self.keys[index].limit]
+    }
+
+    /// What the holder of a key leases from, on a node that has these terms.
+    pub fn subject(&self, index: usize, terms: &[Terms]) -> Subject {
+        let KeyPlan { key, limit } = self.keys[index];
+        self.limits[limit].subject(key, terms[limit])
     }
 
     /// Ensures that these disturbances occur.

@@ -5,7 +5,8 @@ use super::{
     clock::{MS, SECOND},
     event::Event,
     idle::Sleep,
-    plan::{Disturbance, LONG_MS},
+    plan::Disturbance,
+    policy::{LONG_MS, pick},
     scenes::Scene,
     world::{Departure, World},
 };
@@ -58,26 +59,43 @@ impl World {
             let rested = gateway.rest(now);
             self.scenes.note_many(Scene::HolderRested, rested);
         }
-        let first = self.rng.below(self.plan.keys.len() as u64) as usize;
-        let mut charges = vec![(first, self.amount(first))];
-        let second = self.rng.below(self.plan.keys.len() as u64) as usize;
-        if second != first && self.rng.below(5) == 0 {
-            charges.push((second, self.amount(second)));
+        let counters: Vec<usize> = (0..self.plan.keys.len())
+            .filter(|index| self.is_called_at(host, *index))
+            .collect();
+        if counters.is_empty() {
+            return;
         }
-        let grant = match self.rng.below(6) {
-            n @ (0 | 1) => Some(GRANTS[n as usize]),
-            _ => None,
-        };
-        self.call_arrives(host, grant, charges, None);
+        let counters = self.draw_counters(counters);
+        // Callers who keep to one node make as many calls there as they would at all nodes.
+        let calls = self.plan.stay_ns.map_or(1, |_| self.hosts.len() as u64);
+        for _ in 0..1 + self.rng.below(calls) {
+            let charges = counters.iter().map(|index| {
+                let amount = self.plan.limit_of(*index).draw_amount(&mut self.rng);
+                (*index, amount)
+            });
+            let charges = charges.collect();
+            let grant = match self.rng.below(6) {
+                n @ (0 | 1) => Some(GRANTS[n as usize]),
+                _ => None,
+            };
+            self.call_arrives(host, grant, charges, None);
+        }
     }
 
-    fn amount(&mut self, index: usize) -> u64 {
-        let limit = self.plan.limits[self.plan.keys[index].limit];
-        match self.rng.below(20) {
-            0 => 1 + self.rng.below(limit.max),
-            1..6 => 1,
-            _ => 1 + self.rng.below(2 * limit.amount - 1),
-        }
+    /// Whether the callers of a key reach this host at present.
+    fn is_called_at(&self, host: usize, index: usize) -> bool {
+        self.plan.stay_ns.is_none_or(|stay_ns| {
+            let moves = (self.true_ns / stay_ns) as usize;
+            (index + moves) % self.hosts.len() == host
+        })
+    }
+
+    /// One to three of these counters, in the order in which a call charges them.
+    pub fn draw_counters(&mut self, mut counters: Vec<usize>) -> Vec<usize> {
+        let count = pick(&mut self.rng, &[1, 1, 1, 2, 2, 3]).min(counters.len());
+        (0..count)
+            .map(|_| counters.swap_remove(self.rng.below(counters.len() as u64) as usize))
+            .collect()
     }
 
     /// Usual pauses, and sometimes one that ends at a window's border.
@@ -91,7 +109,7 @@ impl World {
     /// The time until just before or after a window's border.
     pub fn border_ns(&mut self) -> u64 {
         let limit = self.rng.below(self.plan.limits.len() as u64) as usize;
-        let length_ns = self.plan.limits[limit].window_ms * MS;
+        let length_ns = self.plan.limits[limit].window_ms.min(LONG_MS) * MS;
         let ledger_ns = self.ledger_ms() * MS + self.true_ns % MS;
         let left_ns = length_ns - ledger_ns % length_ns;
         (left_ns + self.rng.below(60 * MS)).saturating_sub(30 * MS)
@@ -120,7 +138,7 @@ impl World {
         if let Some(plan) = self.plan.fleet {
             return self.begin_fleet(plan);
         }
-        if self.plan.is_fitting {
+        if self.plan.fitting.is_some() {
             return self.begin_fitting();
         }
         if self.plan.is_calm {

@@ -15,6 +15,7 @@ use super::{
     net::{Net, Packet},
     paced::Paced,
     plan::Plan,
+    policy::{LimitPlan, Terms},
     scenes::{Counts, Scene, Scenes},
     tables::Tables,
     voter::Voter,
@@ -65,8 +66,8 @@ pub struct Host {
     pub voters: Vec<NodeId>,
     /// Voters that refused its last connection.
     pub rejecting: BTreeSet<NodeId>,
-    /// The configured `max` of each limit.
-    pub wanted: Vec<u64>,
+    /// The configured terms of each limit.
+    pub wanted: Vec<Terms>,
     wake_ns: u64,
     /// How often in a row it was due again at once.
     spins: u32,
@@ -266,7 +267,12 @@ impl World {
             rejecting: BTreeSet::new(),
             rules_max: proto::command::RULES_VERSION,
             voters: self.voters(),
-            wanted: self.plan.limits.iter().map(|limit| limit.max).collect(),
+            wanted: self
+                .plan
+                .limits
+                .iter()
+                .map(LimitPlan::first_terms)
+                .collect(),
             wake_ns: u64::MAX,
             spins: 0,
         });
@@ -524,11 +530,14 @@ impl World {
             } => {
                 self.call_arrives(host, None, charges, Some(until_ns));
             }
-            Event::Configure { limit, max, .. } => {
-                self.hosts[host].wanted[limit] = max;
+            Event::Configure { limit, terms, .. } => {
+                let former = std::mem::replace(&mut self.hosts[host].wanted[limit], terms);
+                if former.mode != terms.mode {
+                    self.note(Scene::ModeChanged);
+                }
                 let plan = Rc::clone(&self.plan);
                 if let Some(gateway) = self.gateway(host) {
-                    gateway.wanted[limit] = max;
+                    gateway.wanted[limit] = terms;
                     gateway.define(&plan, now);
                 }
             }
@@ -556,6 +565,7 @@ impl World {
             Event::PacedCall { index } => self.paced_call(index),
             Event::FleetCall { plan, index } => self.fleet_call(plan, index),
             Event::Burst => self.burst(),
+            Event::SteadyCall { index } => self.steady_call(index),
             Event::Incident { step } => self.incident(step),
             Event::Failing { plan, ms } => self.failing_step(plan, ms),
             Event::Drain => self.drain(),

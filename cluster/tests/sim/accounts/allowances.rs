@@ -22,7 +22,7 @@ pub(super) type Granted = BTreeMap<(LimitWindow, NodeSession), u64>;
 
 impl QuotaAccounts {
     /// The counters of a limit.
-    fn keys_of(&self, window: LimitWindow) -> Vec<CounterKey> {
+    pub(super) fn keys_of(&self, window: LimitWindow) -> Vec<CounterKey> {
         let keys = self.keys.iter();
         let keys = keys.filter(|(_, identity, _)| *identity == window.identity);
         keys.map(|(key, ..)| *key).collect()
