@@ -32,10 +32,10 @@ pub const RETURNS_MAX: usize = 512;
 /// once its cluster applies these. Logs and snapshots of earlier rules are still read.
 pub const RULES_MIN: u32 = 9;
 
-/// The rules that a node must know to serve in a cluster that applies these. Under rules 10, a node
-/// of rules 9 would count short limits apart from the others.
+/// The rules that a node must know to serve in a cluster that applies these. A node of rules 10
+/// can take a rolling limit for a fixed one, and a node of rules 9 counts short limits apart.
 pub fn rules_required(applied: u32) -> u32 {
-    applied.clamp(RULES_MIN, proto::limit::ledger::UPKEEP_RULES)
+    applied.clamp(RULES_MIN, proto::limit::ledger::CHECKED_RULES)
 }
 /// The version of the rules since which there are approvals, the vault and the history of policies.
 pub const CONSOLE_RULES: u32 = 5;

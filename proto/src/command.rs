@@ -40,7 +40,10 @@ pub use crate::id::NodeId;
 /// 10. A window that counts as used up keeps its known count, and opens there. What removed nodes
 ///     have used of a counter is one sum. Short rolling limits have allowances. Stored grants may
 ///     have the keys `extends` and `lifts`.
-pub const RULES_VERSION: u32 = 10;
+/// 11. The ledger ignores an early release of a rolling allowance, and quarantines a session that
+///     has spent more than it had. Of a rolling limit, a closed session's rest is credited, a
+///     running one's is never lost, and an unheard allowance covers the rest of the one before.
+pub const RULES_VERSION: u32 = 11;
 /// Most commands in one batch.
 pub const COMMANDS_MAX: usize = 1_024;
 /// Most bytes of one encoded batch. A command of the control plane is a batch of its own and may be as large as its

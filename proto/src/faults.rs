@@ -181,10 +181,22 @@ pub enum Fault {
     /// Ledger: a last window with counters is said to have left room for a new node.
     /// Caught by: charged <= max in every span.
     UsedWindowHasRoom,
+    /// Node: the first call gives its kind of window to all limits of that length. Caught by: a
+    /// call that fits into the span is admitted.
+    NeighboursWindowTaken,
+    /// The same, and the ledger accepts the release of a rolling allowance before its window's end.
+    /// Caught by: charged <= max in every span.
+    ReleasedEarly,
+    /// Ledger: an allowance covers the rest of the one before, although its node has been answered.
+    /// Caught by: charged <= max in every span.
+    HeardAllowanceCovers,
+    /// Ledger: what a closed session has not spent of a rolling limit stays deducted. Caught by: a
+    /// call that fits into the span is admitted.
+    ClosedRestKept,
 }
 
 impl Fault {
-    pub const ALL: [Fault; 68] = [
+    pub const ALL: [Fault; 72] = [
         Fault::MergeWithoutWindowCheck,
         Fault::RetryGrantsTwice,
         Fault::UncappedGrant,
@@ -253,6 +265,10 @@ impl Fault {
         Fault::AllowanceOfferedWithoutRoom,
         Fault::SilentAllowanceNotCarried,
         Fault::UsedWindowHasRoom,
+        Fault::NeighboursWindowTaken,
+        Fault::ReleasedEarly,
+        Fault::HeardAllowanceCovers,
+        Fault::ClosedRestKept,
     ];
 }
 

@@ -8,7 +8,7 @@ pub mod spans;
 
 use super::{
     check::Broken,
-    plan::Plan,
+    plan::{Disturbance, Plan},
     scenes::{Scene, Scenes},
 };
 use proto::{
@@ -133,6 +133,10 @@ pub struct QuotaAccounts {
     opened: BTreeSet<Identity>,
     /// The run of the node's process that each session belongs to.
     runs: BTreeMap<NodeSession, (NodeId, u64)>,
+    /// Nodes may return more than they were granted.
+    has_forgers: bool,
+    /// The accounts follow a planted early release, so that it shows in what calls are admitted.
+    pub releases_early: bool,
 }
 
 impl QuotaAccounts {
@@ -163,6 +167,8 @@ impl QuotaAccounts {
             used_up_ms: 0,
             opened: BTreeSet::new(),
             runs: BTreeMap::new(),
+            releases_early: false,
+            has_forgers: plan.disturbances.contains(&Disturbance::Forge),
         }
     }
 
@@ -193,6 +199,9 @@ impl QuotaAccounts {
         if let (Some(session), Some(Refusal::Quarantined)) =
             (session_of(command), refusal_of(reply))
         {
+            if !self.has_forgers {
+                return Err(("an honest node is not quarantined", format!("{command:?}")));
+            }
             self.end(session);
             self.scenes.note(Scene::Quarantined);
         }
@@ -221,6 +230,7 @@ impl QuotaAccounts {
             }
             (Command::CloseSession { session }, Reply::Done) => {
                 self.released(*session, |_| true);
+                self.credit_rests(*session);
                 self.closed.insert(*session);
                 self.live.remove(session);
                 self.end(*session);
@@ -297,7 +307,13 @@ impl QuotaAccounts {
                 }
             }
             (Command::Release { session, windows }, Reply::Done) => {
-                self.released(*session, |window| windows.contains(&window));
+                let is_due = |window: &LimitWindow| {
+                    let key = self.keys_of(*window)[0];
+                    let is_over = self.window_of(key, now_ms) > Some(window.window);
+                    is_over || !self.is_rolling(key) || self.releases_early
+                };
+                let due: Vec<LimitWindow> = windows.iter().copied().filter(is_due).collect();
+                self.released(*session, |window| due.contains(&window));
             }
             (Command::Credit { key }, Reply::Credited(units)) => {
                 self.store_implied(*key, now_ms);

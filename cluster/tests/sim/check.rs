@@ -127,6 +127,7 @@ impl Check {
 
     pub fn plant(&mut self, faults: proto::faults::Faults) {
         self.oracle = self.oracle.clone().with_faults(faults);
+        self.accounts.releases_early = faults.has(proto::faults::Fault::ReleasedEarly);
     }
 
     /// Records only the first failure.

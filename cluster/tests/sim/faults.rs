@@ -31,7 +31,7 @@ const ONLY_RETURNS: &str = "only what was returned is credited";
 const OF_UNUSED_COUNTERS: [Fault; 2] = [Fault::SilentAllowanceNotCarried, Fault::UsedWindowHasRoom];
 
 /// The fault, the disturbances that it needs to do harm, and the invariant that must detect it.
-const TABLE: [(Fault, &[Disturbance], &str); 66] = [
+const TABLE: [(Fault, &[Disturbance], &str); 70] = [
     (
         Fault::ReturnWithoutTaking,
         &[],
@@ -194,12 +194,21 @@ const TABLE: [(Fault, &[Disturbance], &str); 66] = [
     (Fault::LastWindowForgotten, &[], IN_SPAN),
     (Fault::ReleasedUnreported, &[], IN_SPAN),
     (Fault::AllowanceOfferedWithoutRoom, &[], IN_SPAN),
+    (Fault::NeighboursWindowTaken, &[], FITS_THE_SPAN),
+    (Fault::ReleasedEarly, &[Disturbance::Redefine], IN_SPAN),
+    (
+        Fault::HeardAllowanceCovers,
+        &[Disturbance::Partition],
+        IN_SPAN,
+    ),
+    (Fault::ClosedRestKept, &[], FITS_THE_SPAN),
 ];
 
 /// Some invariants are checked in one kind of run only, so the other seeds need not be run.
 fn can_show(plan: &Plan, fault: Fault, invariant: &str) -> bool {
     match invariant {
         _ if fault == Fault::ResetForgetsHeld => plan.incident == Some(Incident::Reset),
+        _ if fault == Fault::ReleasedEarly => plan.is_stormy() && has_mixed_windows(plan),
         ELECTION_DENIES_NOBODY | TRUE_DENIAL | NO_VAIN_WAIT => {
             plan.incident == Some(Incident::LeaderKilled)
         }
@@ -211,6 +220,13 @@ fn can_show(plan: &Plan, fault: Fault, invariant: &str) -> bool {
         MAJORITY_SERVES | DOES_NOT_LEAD | NO_CIRCLES | NAMED => plan.failing.is_some(),
         _ => true,
     }
+}
+
+/// Whether a fixed and a rolling limit have short windows of one length.
+fn has_mixed_windows(plan: &Plan) -> bool {
+    let short = || plan.limits.iter().filter(|limit| limit.window().is_short());
+    let mut rolling = short().filter(|limit| limit.is_rolling);
+    rolling.any(|one| short().any(|other| !other.is_rolling && other.window_ms == one.window_ms))
 }
 
 #[test]

@@ -79,7 +79,7 @@ impl Plan {
             limits,
             keys,
             fitting: Some(pick(rng, &[undisturbed, undisturbed, restarts])),
-            ..self.healthy(pick(rng, &[3, 3, 3, 4, 5, 8, 24]))
+            ..self.healthy(pick(rng, &[3, 3, 3, 3, 3, 4, 4, 5, 5, 8, 8, 24]))
         }
     }
 }

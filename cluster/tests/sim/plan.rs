@@ -201,11 +201,11 @@ impl Plan {
         match seed % 10 {
             7 if seed % 50 == 47 => plan.failing(&mut rng),
             9 if seed % 50 == 49 => plan.fitting(&mut rng),
-            1 if seed % 20 == 1 => plan.fitting(&mut rng),
+            1 if seed % 50 == 21 => plan.fitting(&mut rng),
             9 => plan.calm(&mut rng),
             7 => plan.paced(&mut rng),
             3 | 6 => plan.idle(&mut rng),
-            2 | 8 => plan.changing(),
+            2 | 8 => plan.changing(&mut rng),
             _ => plan,
         }
     }
@@ -225,8 +225,13 @@ impl Plan {
         }
     }
 
-    /// The same cluster, whose policy changes while it runs.
-    fn changing(mut self) -> Self {
+    /// The same cluster, whose policy changes while it runs. In half of these runs nothing else
+    /// happens, and callers move between nodes that they have not used yet.
+    fn changing(mut self, rng: &mut Rng) -> Self {
+        if rng.below(2) == 0 {
+            self.disturbances.clear();
+            self.stay_ns = Some((500 + rng.below(2_000)) * MS);
+        }
         self.need(&[Disturbance::Redefine]);
         self
     }

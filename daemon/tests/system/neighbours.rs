@@ -8,6 +8,12 @@ use std::{
 use support::{operator::Operator, *};
 use tempfile::TempDir;
 
+/// The binary of the last release if `back` is 1, or of the one before it if it is 2.
+pub(crate) fn earlier_release(back: usize) -> PathBuf {
+    let mut releases = include_str!("../releases.txt").lines().rev();
+    previous(releases.nth(back - 1).unwrap())
+}
+
 pub(crate) fn previous(release: &str) -> PathBuf {
     let top = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
     let path = top.join(format!("target/previous/{release}/tollgate"));
@@ -95,7 +101,7 @@ fn credits_only_with_allow_excess(operator: &Operator) {
 fn todays_command_operates_the_gateway_of_the_last_release() {
     operate(
         tollgate_binary().as_ref(),
-        &previous("a46603c"),
+        &earlier_release(1),
         |operator| {
             credits_only_with_allow_excess(operator);
             let labelled = operator.json("grant list --label robot --expiring 91d");
@@ -108,7 +114,7 @@ fn todays_command_operates_the_gateway_of_the_last_release() {
 #[ignore = "run by .ci/long upgrade"]
 fn the_command_of_the_last_release_operates_todays_gateway() {
     operate(
-        &previous("a46603c"),
+        &earlier_release(1),
         tollgate_binary().as_ref(),
         credits_only_with_allow_excess,
     );
@@ -124,7 +130,7 @@ fn nodes_of_an_older_release_are_refused_and_named() {
         "servers: {{ s: {{ url: '{}' }} }}\n{sections}",
         upstream.url()
     );
-    let mut nodes = support::nodes::four_of(&previous("aa4567e"), &files);
+    let mut nodes = support::nodes::four_of(&earlier_release(2), &files);
     let mut upgrade = |at: usize| {
         nodes[at].kill();
         nodes[at].program = tollgate_binary().into();
@@ -134,14 +140,14 @@ fn nodes_of_an_older_release_are_refused_and_named() {
     let first = upgrade(0);
     let says = |part: &str| first.run("status").1.contains(part);
     eventually("an old voter is named", || {
-        says("has a release before 0.4.0, so no newer node serves")
+        says("has a release before 0.5.0, so no newer node serves")
     });
     assert_eq!(first.run("status --ready").0, 1);
     upgrade(1);
     upgrade(2);
     eventually("the voters serve", || first.run("status --ready").0 == 0);
     eventually("the lease client is named", || {
-        says("has a release before 0.4.0, and is refused")
+        says("has a release before 0.5.0, and is refused")
     });
     let stored = first.token("grant create --id later --server s=p");
     let call = |at: usize| {

@@ -79,7 +79,7 @@ fn ordinary_scripts_end_and_print_as_under_earlier_releases() {
     for script in scripts {
         let today = outcome(tollgate_binary().as_ref(), &script.run, &server.url());
         println!("{}: {today:?}", script.name);
-        for release in ["aa4567e", "a46603c"] {
+        for release in ["a46603c", "bc6481a"] {
             let then = outcome(&previous(release), &script.run, &server.url());
             if (then != today) != script.corrects.contains_key(release) {
                 faults.push(format!(

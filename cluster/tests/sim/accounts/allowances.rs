@@ -1,7 +1,7 @@
 //! The accounts of allowances and of batches. An allowance is entered at once for every counter of
 //! its limit, which is what the ledger only implies.
 
-use super::{Broken, QuotaAccounts, Scene};
+use super::{Broken, Line, QuotaAccounts, Scene};
 use proto::limit::{
     CounterKey,
     ledger::{
@@ -105,7 +105,7 @@ impl QuotaAccounts {
     ) -> Result<(), Broken> {
         let has_begun = self.window_of(self.keys_of(window)[0], now_ms) == Some(window.window);
         let nodes = self.defined.get(&window.identity).map_or(0, BTreeMap::len);
-        if !has_begun || nodes < 6 {
+        if !has_begun || nodes < 6 || self.is_rolling(self.keys_of(window)[0]) {
             return Ok(());
         }
         for (session, units) in ledger.allowed(window) {
@@ -137,9 +137,13 @@ impl QuotaAccounts {
         }
     }
 
-    /// An operator's change of a counter makes the ledger store all its allowances.
+    /// An operator's change of a counter makes the ledger store all its allowances, unless it knows
+    /// only the counter's last window.
     pub(super) fn store_implied(&mut self, key: CounterKey, now_ms: u64) {
-        for book in self.present(key, now_ms).into_iter() {
+        let is_known = |line: &Line| line.is_confirmed && line.granted > 0;
+        if let Some(book) = self.present(key, now_ms)
+            && book.lines.values().any(is_known)
+        {
             book.lines
                 .values_mut()
                 .for_each(|line| line.is_implied = false);

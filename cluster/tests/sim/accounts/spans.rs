@@ -75,6 +75,20 @@ impl QuotaAccounts {
             .retain(|own| own.call != call || own.taken.index != index);
     }
 
+    /// What a closed session has not spent of a rolling limit may be leased again.
+    pub(super) fn credit_rests(&mut self, session: proto::limit::ledger::NodeSession) {
+        let rolling = self
+            .keys
+            .iter()
+            .filter(|(.., window)| window.span_ms().is_some());
+        for (key, _, window) in rolling {
+            let book = self.accounts.get_mut(&(*key, window.id(self.now_ms)));
+            if let Some(line) = book.and_then(|book| book.lines.get_mut(&session)) {
+                line.credited += line.out().saturating_sub(line.taken);
+            }
+        }
+    }
+
     /// Whether the ledger's figures of a counter include its last window.
     pub(super) fn is_rolling(&self, key: proto::limit::CounterKey) -> bool {
         let mut keys = self.keys.iter();

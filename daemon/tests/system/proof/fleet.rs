@@ -92,6 +92,22 @@ impl Fleet {
         fleet
     }
 
+    /// Gives every node other files, and returns once all of them have loaded these.
+    pub fn reload(&self, net: &Net, told: &Told) {
+        let first = format!("{}:7400", net.address(0));
+        std::thread::scope(|scope| {
+            for node in &self.nodes {
+                let role = if node.index < self.voters {
+                    "voter"
+                } else {
+                    "client"
+                };
+                fs::write(node.config(), config(node, told, role, &first)).unwrap();
+                scope.spawn(|| node.tollgate(&["reload"]));
+            }
+        });
+    }
+
     pub fn addresses(&self) -> Vec<SocketAddr> {
         self.nodes.iter().map(|node| node.address).collect()
     }

@@ -4,9 +4,10 @@
 use serde_json::{Value, json};
 use std::{
     collections::{BTreeMap, HashMap, HashSet},
+    ops::Range,
     path::PathBuf,
 };
-use test_server::Recorder;
+use test_server::{Call, Recorder};
 
 /// How far a node's view of a window may be from the record's clock, milliseconds.
 const BORDER_MS: u64 = 700;
@@ -23,8 +24,6 @@ pub struct Found {
     pub charged: BTreeMap<(String, u64), u64>,
     /// Of those: without an audit line, because their node was killed.
     pub unwritten: usize,
-    /// Of those: charged in one window, and admitted only in the next.
-    pub waited_into_next: usize,
     /// All that was executed.
     pub executed: usize,
     /// What must not be.
@@ -73,11 +72,6 @@ pub fn judge(recorder: &Recorder, audits: &[PathBuf], judged: &Judged<'_>) -> Fo
                                 .wrong
                                 .push(format!("{id} has {amount}, and its node wrote {line}"));
                         }
-                        // During an upgrade, a call is charged to its limit's rolling form and then
-                        // to the fixed one. It may wait for that until the next window has begun.
-                        let has_waited = line["limits"][1]["window"] == window + 1;
-                        found.waited_into_next += usize::from(has_waited);
-                        let window = window + u64::from(has_waited);
                         *found.charged.entry((grant.to_owned(), window)).or_default() += amount;
                     }
                     _ => found
@@ -116,17 +110,22 @@ pub fn judge(recorder: &Recorder, audits: &[PathBuf], judged: &Judged<'_>) -> Fo
 
 /// The most calls of a grant that were certainly admitted within one span of this length.
 pub fn fullest_span(recorder: &Recorder, grant: &str, span_ms: u64) -> Option<u64> {
+    let calls = recorder.executed();
+    let own = calls.iter().filter(|call| call.arguments["grant"] == grant);
+    let sent = own.map(|call| call.arguments["begun_ms"].as_u64().unwrap());
+    sent.map(|from_ms| admitted_between(&calls, grant, from_ms..from_ms + span_ms))
+        .max()
+}
+
+/// How many calls of a grant were certainly admitted within these times.
+pub fn admitted_between(calls: &[Call], grant: &str, times_ms: Range<u64>) -> u64 {
     // A call was admitted between its sending and its arrival, however slow the machine is.
-    let calls = recorder.executed().into_iter();
-    let calls: Vec<(u64, u64)> = calls
-        .filter(|call| call.arguments["grant"] == grant)
-        .map(|call| (call.arguments["begun_ms"].as_u64().unwrap(), call.at_ms))
-        .collect();
-    let in_span = |from_ms: u64| {
-        let is_inside = |(sent, ran): &&(u64, u64)| *sent >= from_ms && *ran < from_ms + span_ms;
-        calls.iter().filter(is_inside).count() as u64
+    let is_inside = |call: &&Call| {
+        times_ms.contains(&call.at_ms)
+            && call.arguments["grant"] == grant
+            && call.arguments["begun_ms"].as_u64() >= Some(times_ms.start)
     };
-    calls.iter().map(|(sent, _)| in_span(*sent)).max()
+    calls.iter().filter(is_inside).count() as u64
 }
 
 /// Calls that were forwarded, by their id. A killed process leaves half a line, which says nothing.

@@ -8,6 +8,7 @@ mod fleet;
 mod handover;
 mod judge;
 mod many;
+mod mixed;
 mod net;
 mod rolling;
 mod storms;

@@ -1,5 +1,6 @@
 //! Clusters of two versions: nodes are replaced one after the other while calls go on, by the new version and back.
 
+mod mixed;
 mod paced;
 mod sessions;
 mod sign_ins;
@@ -8,11 +9,8 @@ use super::{
     fleet::Fleet,
     storms::{pause, weather_with},
 };
-use std::path::Path;
+use crate::neighbours::earlier_release;
 use support::tollgate_binary;
-
-/// Where `daemon/tests/previous` builds the releases.
-const RELEASES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../target/previous");
 
 fn replace(fleet: &mut Fleet, node: usize, program: &str) {
     fleet.nodes[node].terminate();
@@ -21,24 +19,15 @@ fn replace(fleet: &mut Fleet, node: usize, program: &str) {
     pause(2_000);
 }
 
-#[test]
-#[ignore = "run by .ci/long upgrade"]
-fn a_rolling_upgrade_admits_nothing_beyond_max_and_can_be_taken_back() {
-    upgrade_from("a46603c");
-}
-
-fn binary_of(release: &str) -> String {
-    let binary = format!("{RELEASES}/{release}/tollgate");
-    assert!(
-        Path::new(&binary).exists(),
-        "{binary} is missing: run `daemon/tests/previous {release}` first"
-    );
-    binary
+fn last_release() -> String {
+    earlier_release(1).to_str().unwrap().to_owned()
 }
 
 /// As the book tells it: one node after the other, and back as long as one voter has the previous version.
-fn upgrade_from(release: &str) {
-    let previous = binary_of(release);
+#[test]
+#[ignore = "run by .ci/long upgrade"]
+fn a_rolling_upgrade_admits_nothing_beyond_max_and_can_be_taken_back() {
+    let previous = last_release();
     weather_with(
         previous.as_ref(),
         "upgraded",

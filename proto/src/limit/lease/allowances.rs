@@ -83,7 +83,8 @@ pub struct Allowances {
 /// agent's next call is often to another tool.
 #[derive(Debug, Default)]
 struct Length {
-    limits: Vec<Identity>,
+    /// Each has its own window, since a fixed and a rolling one can have the same length.
+    limits: Vec<(Identity, Window)>,
     /// The last window in which all of them were marked as served.
     served: u64,
 }
@@ -172,26 +173,26 @@ impl Allowances {
         self.lengths.clear();
         for (identity, window) in limits {
             let length = self.lengths.entry(window.bounds_ms(0).1).or_default();
-            length.limits.push(identity);
+            length.limits.push((identity, window));
         }
         // The ledger may still know a limit that takes no allowances any more.
         let kept = self.lengths.values().flat_map(|length| &length.limits);
-        let kept: BTreeSet<&Identity> = kept.collect();
+        let kept: BTreeSet<&Identity> = kept.map(|(identity, _)| identity).collect();
         for (_, limit) in (self.limits.iter_mut()).filter(|(id, _)| !kept.contains(id)) {
             limit.served = 0;
         }
     }
 
     /// Notes that all limits with this length of window are wanted after this window.
-    fn mark_served(&mut self, window: Window, served: u64) {
-        let length = self.lengths.get_mut(&window.bounds_ms(0).1);
+    fn mark_served(&mut self, length_ms: u64, served: u64) {
+        let length = self.lengths.get_mut(&length_ms);
         let Some(length) = length.filter(|length| length.served < served) else {
             return;
         };
         length.served = served;
         self.is_due_sooner = true;
-        for identity in &length.limits {
-            let limit = (self.limits.entry(*identity)).or_insert_with(|| ServedLimit::new(window));
+        for (identity, window) in &length.limits {
+            let limit = (self.limits.entry(*identity)).or_insert_with(|| ServedLimit::new(*window));
             limit.served = limit.served.max(served);
         }
     }
@@ -215,7 +216,16 @@ impl Allowances {
     /// Keep the counter's holder locked from this call until it has adopted the allowance.
     pub fn serve(&mut self, subject: &Subject, ledger_ms: u64, now: Now) -> Option<Allowance> {
         let served = subject.window.id(ledger_ms);
-        self.mark_served(subject.window, served);
+        self.mark_served(subject.window.bounds_ms(0).1, served);
+        #[cfg(feature = "faults")]
+        if planted!(self, NeighboursWindowTaken) || planted!(self, ReleasedEarly) {
+            let new = self.limits.values_mut().filter(|limit| limit.asked == 0);
+            for limit in
+                new.filter(|limit| limit.window.bounds_ms(0) == subject.window.bounds_ms(0))
+            {
+                limit.window = subject.window;
+            }
+        }
         let limit = self.limits.get_mut(&subject.identity)?;
         #[cfg(feature = "faults")]
         {
@@ -495,6 +505,31 @@ mod tests {
         let request = allowances.next_request(655_000, at(655_000)).unwrap();
         let asked = request.windows.iter().map(|asked| asked.identity.0);
         assert_eq!(Vec::from_iter(asked), [1, 2]);
+    }
+
+    #[test]
+    fn a_rolling_limit_keeps_its_window_beside_a_fixed_one_that_is_called_first() {
+        let rolling = LimitWindow {
+            identity: Identity(2),
+            window: 10,
+        };
+        let mut allowances = Allowances::default();
+        allowances.set_session(SESSION);
+        allowances.define([
+            (SUBJECT.identity, SUBJECT.window),
+            (rolling.identity, Window::Rolling(60_000)),
+        ]);
+        allowances.serve(&SUBJECT, 610_000, at(610_000));
+        let request = allowances.next_request(610_000, at(610_000)).unwrap();
+        let position = LogPosition {
+            now_ms: 610_000,
+            term: 1,
+        };
+        allowances.handle_response(&request, &[5; 3], position, at(610_000));
+        allowances.give_up(|identity| identity == rolling.identity);
+        assert!(!allowances.ending().unwrap().1.contains(&rolling));
+        allowances.hear(SESSION, 660_000);
+        assert!(allowances.ending().unwrap().1.contains(&rolling));
     }
 
     #[test]

@@ -23,10 +23,13 @@
 //! 5. *A ledger that may have forgotten allowances*, after a restore, a recovery or a clock that
 //!    was set back, counts half of the following window as used. A rolling limit does so one window
 //!    later.
+//!
+//! The ledger enforces rules 1 and 5 itself. It sees no call, so it cannot prevent a breach of
+//! rules 2 to 4, but the node's next report shows one: `lease.rs` then quarantines the session.
 
 use super::{
-    ALLOWANCE_LEAD_MS_MAX, ALLOWANCE_RULES, FLEET_RULES, Ledger, LimitWindow, NodeSession,
-    ROLLING_RULES, Refusal, UPKEEP_RULES,
+    ALLOWANCE_LEAD_MS_MAX, ALLOWANCE_RULES, CHECKED_RULES, FLEET_RULES, Ledger, LimitWindow,
+    NodeSession, ROLLING_RULES, Refusal, UPKEEP_RULES,
     counter::HolderTotals,
     limits::LedgerLimit,
     nodes::{Node, SessionState},
@@ -55,6 +58,10 @@ pub(super) struct GrantedAllowance {
     /// A node whose share is 0 is recorded too, because it counts when the next window is shared.
     pub(super) units: u64,
     pub(super) is_released: bool,
+    /// It is of a rolling limit, and its session has told the ledger nothing about any counter in
+    /// its window. A snapshot says so by the kind of the record.
+    #[serde(skip)]
+    pub(super) is_unheard: bool,
 }
 
 /// When a window's units stop counting, replicated milliseconds since 1970, and its limit.
@@ -89,7 +96,7 @@ impl GrantedAllowance {
             .word(self.node.0)
             .word(self.session.0)
             .word(self.units)
-            .word(self.is_released.into())
+            .word(u64::from(self.is_released) | u64::from(self.is_unheard) << 1)
             .finish()
     }
 }
@@ -255,6 +262,7 @@ impl Ledger {
             session: node.session,
             units: whole_like(units, max),
             is_released: false,
+            is_unheard: is_rolling && self.rules >= CHECKED_RULES,
         };
         Arc::make_mut(&mut self.allowances).put(key, allowance);
         Some(allowance.units)
@@ -305,6 +313,10 @@ impl Ledger {
 
     /// Ends allowances of a session. The node must have had the ledger record every counter that has
     /// drawn on them: those have rows of their own, and all others get the units back.
+    ///
+    /// The allowance of a rolling limit stays until its window has ended, because the node spends the
+    /// next one on the strength of it. An earlier release is ignored. If it were refused, the node
+    /// would repeat it until the window's end, without the reports that are due then.
     pub fn release(
         &mut self,
         session: NodeSession,
@@ -315,6 +327,11 @@ impl Ledger {
             let Some(limit) = self.limits.get(released.identity) else {
                 continue;
             };
+            let is_early = limit.window.span_ms().is_some()
+                && self.now_ms < limit.window.bounds_ms(released.window).1;
+            if is_early && self.rules >= CHECKED_RULES && !planted!(self, ReleasedEarly) {
+                continue;
+            }
             let key = (limit.window.until_ms(released.window), released.identity);
             let own = self.allowances.of_node(key, node);
             if let Some(own) = own.filter(|own| own.session == session) {

@@ -47,6 +47,9 @@ enum Piece {
     Allowance(WindowKey, GrantedAllowance),
     /// Like `Spent`, for a rolling limit. Version 7 of the rules has none.
     Rolling(CounterPiece, Vec<u64>, Dates),
+    /// Like `Allowance`, while it [is unheard](GrantedAllowance::is_unheard). Version 10 of the
+    /// rules has none.
+    Unheard(WindowKey, GrantedAllowance),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -158,13 +161,10 @@ impl Ledger {
                     limits.restore_opened(identity),
                     "an unknown limit was opened",
                 )?,
-                Piece::Allowance(key, allowance) => {
-                    let allowances = Arc::make_mut(&mut ledger.allowances);
-                    let fits = key.0 > now_ms && allowances.len() < bounds.counters_max;
-                    ensure(
-                        fits && allowances.put(key, allowance).is_none(),
-                        "an allowance is over, comes twice or is one too many",
-                    )?;
+                Piece::Allowance(key, allowance) => ledger.restore_allowance(key, allowance)?,
+                Piece::Unheard(key, mut allowance) => {
+                    allowance.is_unheard = true;
+                    ledger.restore_allowance(key, allowance)?;
                 }
                 Piece::Counter(piece) => ledger.restore_counter(piece, &[], None)?,
                 Piece::Spent(piece, spent) => ledger.restore_counter(piece, &spent, None)?,
@@ -175,6 +175,19 @@ impl Ledger {
         }
         ledger.limits = Arc::new(limits);
         Ok(ledger)
+    }
+
+    fn restore_allowance(
+        &mut self,
+        key: WindowKey,
+        allowance: GrantedAllowance,
+    ) -> Result<(), LoadError> {
+        let allowances = Arc::make_mut(&mut self.allowances);
+        let fits = key.0 > self.now_ms && allowances.len() < self.bounds.counters_max;
+        ensure(
+            fits && allowances.put(key, allowance).is_none(),
+            "an allowance is over, comes twice or is one too many",
+        )
     }
 
     fn restore_counter(
@@ -237,7 +250,13 @@ impl Frozen {
             .iter()
             .map(|(key, end_ms, counter)| CounterPiece::of(key, end_ms, counter));
         let allowances = self.allowances.iter();
-        let allowances = allowances.map(|(key, allowance)| Piece::Allowance(key, allowance));
+        let allowances = allowances.map(|(key, allowance)| {
+            if allowance.is_unheard {
+                Piece::Unheard(key, allowance)
+            } else {
+                Piece::Allowance(key, allowance)
+            }
+        });
         std::iter::once(meta)
             .chain(nodes)
             .chain(lost)

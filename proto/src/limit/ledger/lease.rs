@@ -1,9 +1,9 @@
 //! Granting quota and taking it back.
 
 use super::{
-    ALLOWANCE_RULES, Balance, FLEET_RULES, Group, LeaseBatch, LeaseBatchReply, LeaseOutcome,
-    LeaseRequest, LeaseReturn, LeaseStatus, Ledger, NodeSession, ROLLING_RULES, Refund, Refusal,
-    SWEPT_PER_COUNTER, SpentReport, USED_UP,
+    ALLOWANCE_RULES, Balance, CHECKED_RULES, FLEET_RULES, Group, LeaseBatch, LeaseBatchReply,
+    LeaseOutcome, LeaseRequest, LeaseReturn, LeaseStatus, Ledger, NodeSession, ROLLING_RULES,
+    Refund, Refusal, SWEPT_PER_COUNTER, SpentReport, USED_UP,
     counter::{Counter, HolderTotals},
     deductions::Tally,
     nodes::SessionState,
@@ -41,11 +41,24 @@ struct OpenRow {
     is_changed: bool,
     /// See [`Refund::charged_ms`].
     charged_ms: Option<u64>,
+    /// The counter does not store the row yet: an allowance implies it.
+    is_implied: bool,
+    /// By a release, the session has said that it has reported all that it has spent here.
+    is_final: bool,
 }
 
 impl OpenRow {
     fn used(&self) -> u64 {
         self.stored.saturating_add(self.implied)
+    }
+
+    /// Whether a node with these totals has spent units that it did not have, or that it had said it
+    /// would not spend. An overtaken message has totals that were true once, so it is no such case.
+    fn is_overspent(&self, returned_total: u128, spent_total: u64) -> bool {
+        // A release has returned the units of an implied row, which the node's own total lacks.
+        let is_newest = returned_total >= self.row.returned.0 || self.is_implied;
+        returned_total.saturating_add(spent_total.into()) > self.row.granted()
+            || self.is_final && is_newest && spent_total > self.row.spent
     }
 
     /// Totals only grow, except with a return.
@@ -105,7 +118,9 @@ impl Ledger {
     /// Records balances with refunds. The batch that follows tells the node whether that has worked.
     pub fn refund(&mut self, session: NodeSession, refunds: &[Refund]) -> Result<(), Refusal> {
         for refund in refunds {
-            let _ = self.record(session, &refund.balance, Some(refund.charged_ms));
+            let is_possible = refund.charged_ms <= self.now_ms || self.rules < CHECKED_RULES;
+            let charged_ms = is_possible.then_some(refund.charged_ms);
+            let _ = self.record(session, &refund.balance, charged_ms);
         }
         self.nodes.check_session(session).map(drop)
     }
@@ -159,7 +174,7 @@ impl Ledger {
         }
         // What a node has spent can shrink with a refund, so an overtaken message says nothing.
         let is_newest = returned >= open.row.returned.0;
-        self.credit_return(&mut open, returned, spent_total)?;
+        self.credit_return(&mut open, returned, spent_total.filter(|_| is_present))?;
         let spent = spent_total.filter(|_| is_present && is_newest).unwrap_or(0);
         open.note_spent(spent);
 
@@ -331,10 +346,11 @@ impl Ledger {
             return Ok(());
         }
         let window = RowWindow::Present(places);
-        let mut open = self.open_row(session, node, counter.identity(), returned.key, window)?;
+        let (identity, used) = (counter.identity(), counter.used);
+        let mut open = self.open_row(session, node, identity, returned.key, window)?;
         if self.rules < ALLOWANCE_RULES {
             // Earlier releases credit the stored number, also where it is a mark for "used up".
-            open.stored = counter.used;
+            open.stored = used;
         }
         let before = open.generation;
         self.credit_return(&mut open, returned.returned_total, None)?;
@@ -372,13 +388,16 @@ impl Ledger {
 
     /// Reads a session's row of a counter. The counter need not exist.
     fn open_row(
-        &self,
+        &mut self,
         session: NodeSession,
         node: NodeId,
         identity: Identity,
         key: CounterKey,
         window: RowWindow,
     ) -> Result<OpenRow, Refusal> {
+        if matches!(window, RowWindow::Present(_)) {
+            self.note_heard(node, identity);
+        }
         let (place, last, windows_back) = match window {
             RowWindow::Present(places) => (places.present, self.last_window(identity, places), 0),
             RowWindow::Last(place) => (place, None, 1),
@@ -429,6 +448,8 @@ impl Ledger {
         }
         let (row, allowance) = deductions.own_row(counter, until_ms, node, session);
         let stored = (deductions.stored(counter)).saturating_add(allowance.unwrap_or(0));
+        let own = self.allowances.of_node((until_ms, identity), node);
+        let is_released = own.is_some_and(|own| own.session == session && own.is_released);
         Ok(OpenRow {
             identity,
             key,
@@ -446,6 +467,9 @@ impl Ledger {
             // A reply that contains an allowance lets the node spend it, so it must survive a release.
             is_changed: allowance.is_some(),
             charged_ms: None,
+            is_implied: allowance.is_some(),
+            // In a present window, a node goes on with leases, which have a stored row.
+            is_final: is_released && (allowance.is_some() || windows_back > 0),
         })
     }
 
@@ -457,7 +481,11 @@ impl Ledger {
         returned_total: u128,
         spent_total: Option<u64>,
     ) -> Result<(), Refusal> {
-        let Merged::Row(row, credited) = self.merge(open.row, returned_total) else {
+        let is_overspent = self.rules >= CHECKED_RULES
+            && spent_total.is_some_and(|spent| open.is_overspent(returned_total, spent));
+        let (Merged::Row(row, credited), false) =
+            (self.merge(open.row, returned_total), is_overspent)
+        else {
             self.quarantine(open.row.session);
             return Err(Refusal::Quarantined);
         };
@@ -533,8 +561,7 @@ impl Ledger {
         Merged::credited(row, u64::try_from(credit).unwrap_or(u64::MAX))
     }
 
-    /// Refuses all further commands of a session that claimed to return more than it was granted. What it holds is
-    /// lost.
+    /// Refuses all further commands of a session whose totals cannot be true. What it holds is lost.
     fn quarantine(&mut self, session: NodeSession) {
         self.end(session, SessionState::Quarantined, true);
     }

@@ -22,6 +22,7 @@ mod lease;
 mod limits;
 mod nodes;
 mod operate;
+mod rest;
 mod rolling;
 mod share;
 mod show;
@@ -88,7 +89,7 @@ impl Ledger {
             groups: Table::new(0),
             allowances: Arc::default(),
             counted: BTreeSet::new(),
-            rules: UPKEEP_RULES,
+            rules: CHECKED_RULES,
             #[cfg(feature = "faults")]
             faults: crate::faults::Faults::default(),
         }
@@ -234,7 +235,8 @@ impl Ledger {
     /// Closes a session that has returned everything that it did not spend. That includes the
     /// counters that have drawn on its allowances, so these are released.
     pub fn close_session(&mut self, session: NodeSession) -> Result<(), Refusal> {
-        self.nodes.check_session(session)?;
+        let node = self.nodes.check_session(session)?;
+        self.credit_rests(session, node);
         self.release_all(session);
         self.end(session, SessionState::Ended, false);
         Ok(())

@@ -11,13 +11,13 @@
 //! 1. *No date is too early.* A unit is dated by the report that shows it as spent, rounded up to a
 //!    sixtieth of the window. What a node has neither reported nor returned has the date of its
 //!    window's end, after which the node cannot spend it.
-//! 2. *The carry never grows*, so a lease that fitted when it was granted fits for the rest of its
-//!    window.
+//! 2. *What may have been spent in the last window never grows*, so a lease that fitted when it was
+//!    granted fits for the rest of its window.
 //! 3. *A refunded unit that may have been reported is returned*, and is never spent again under its
 //!    old date. Its report is lower by as much, also if its window has ended and is carried.
 //! 4. *A refund removes its own date or an older one*, so no other unit leaves the span too early.
 //!    The node names a time that the ledger had certainly reached when the call was charged, and
-//!    the ledger removes the oldest date from then on.
+//!    the ledger removes the oldest date from then on. It ignores a time that it has not reached.
 //!
 //! The ledger grants one allowance for all counters of a limit, so it cannot know whether each of
 //! them has room beside its carry. These rules make up for that:
@@ -35,7 +35,8 @@
 //! 4. *An allowance is carried like a lease*, also for counters that the ledger has never seen,
 //!    until its node releases it. The node does so once it has heard that the window is over, has
 //!    stopped spending of it, and has had all its reports confirmed. From then on, only what that
-//!    node has reported is carried.
+//!    node has reported is carried. The ledger ignores a release before the window's end, and
+//!    quarantines a session that reports more after its release. `rest.rs` has the details.
 //!
 //! A refund removes the oldest date of its window instead if the leader has changed or its clock
 //! has jumped since the call was charged. An earlier call then counts for as long as the refunded
@@ -56,9 +57,6 @@ use crate::{
 use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
 
-/// For this long after a window, its nodes are expected to return what they have not spent.
-const CLOSING_MS: u64 = 2_000;
-
 /// When the units of one window stop counting.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Dates {
@@ -73,9 +71,9 @@ pub(super) struct Dates {
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Carry {
     pub(super) used: u64,
-    /// The part of `used` that nodes are about to report or return.
+    /// The part of `used` that running nodes have yet to report or to return.
     pub(super) held: u64,
-    /// The part that they have failed to.
+    /// The part that nodes have ended without reporting.
     pub(super) lost: u64,
 }
 
@@ -99,6 +97,11 @@ impl Dates {
     /// When the last of the window's units stop counting.
     pub(super) fn until_ms(&self) -> u64 {
         self.end_ms.saturating_add(self.span_ms)
+    }
+
+    /// The same for the following window.
+    pub(super) fn next_until_ms(&self) -> u64 {
+        self.until_ms().saturating_add(self.span_ms)
     }
 
     /// Dates units that a node has reported as spent.
@@ -254,13 +257,6 @@ impl Deductions<'_> {
         is_open.then(|| Counter::new(identity, id, 0).with_dates(Some(dates)))
     }
 
-    /// Whether a row's node has said that it has reported all that it has spent of the last window.
-    fn is_released(self, last: &Counter, dates: &Dates, row: &HolderTotals) -> bool {
-        let key = (dates.until_ms(), last.identity());
-        let own = self.allowances.of_node(key, row.node);
-        own.is_some_and(|own| own.session == row.session && own.is_released)
-    }
-
     fn carry(self, last: &Counter) -> Carry {
         // While the last window counts as used up, so does the present one.
         let used = self.stored(last);
@@ -276,30 +272,12 @@ impl Deductions<'_> {
             ..Carry::default()
         };
         for row in self.rows(last, dates.until_ms()) {
-            if self.is_released(last, dates, &row) {
-                carry.used = carry.used.saturating_sub(row.out.saturating_sub(row.spent));
-            }
-            let (held, lost) = self.unreported(last, dates, &row);
-            carry.held = carry.held.saturating_add(held);
-            carry.lost = carry.lost.saturating_add(lost);
+            let rest = self.rest(last, dates, &row);
+            carry.used = carry.used.saturating_sub(rest.dropped);
+            carry.held = carry.held.saturating_add(rest.held);
+            carry.lost = carry.lost.saturating_add(rest.lost);
         }
         carry
-    }
-
-    /// What a node has neither reported nor returned of the last window: as held, and as lost.
-    fn unreported(self, last: &Counter, dates: &Dates, row: &HolderTotals) -> (u64, u64) {
-        if self.is_released(last, dates, row) {
-            return (0, row.lost);
-        }
-        let lost = row.lost.saturating_add(row.lost_with(self.nodes));
-        let rest = row.out.saturating_sub(row.spent);
-        if !self.nodes.is_live(row.session) {
-            (0, lost)
-        } else if self.now_ms < dates.end_ms.saturating_add(CLOSING_MS) {
-            (rest, lost)
-        } else {
-            (0, lost.saturating_add(rest))
-        }
     }
 
     /// When this many units will have left the span, if the dates tell.
@@ -323,6 +301,7 @@ impl Deductions<'_> {
     }
 
     /// One counter that has both windows of a rolling limit, and when its next unit leaves the span.
+    /// Its rows are sums, so they are not the totals that a node knows.
     pub(super) fn last_span<'c>(
         self,
         present: Option<&Counter>,
@@ -345,8 +324,8 @@ impl Deductions<'_> {
         if let Some((last, dates)) = last.and_then(|last| Some((last, last.dates()?))) {
             whole.generation = whole.generation.saturating_add(last.generation);
             for row in self.rows(last, dates.until_ms()) {
-                let (_, lost) = self.unreported(last, dates, &row);
-                if lost > 0 {
+                let rest = self.rest(last, dates, &row);
+                if rest.held > 0 || rest.lost > 0 {
                     // A stored row takes the place of the one that the node's allowance implies.
                     let implied = self
                         .implied(&whole, 0)
@@ -356,8 +335,11 @@ impl Deductions<'_> {
                         .saturating_add(implied.map_or(0, |implied| implied.out));
                     let known = whole.row(row.node).copied().or(implied);
                     let known = known.unwrap_or(HolderTotals::new(row.node, row.session));
-                    let lost = known.lost.saturating_add(lost);
-                    whole.put(HolderTotals { lost, ..known });
+                    whole.put(HolderTotals {
+                        out: known.out.saturating_add(rest.held),
+                        lost: known.lost.saturating_add(rest.lost),
+                        ..known
+                    });
                 }
             }
         }

@@ -68,7 +68,8 @@ impl Ledger {
         identity: Identity,
         key: CounterKey,
     ) -> Option<(u64, Vec<CounterHolder>)> {
-        let (window, rows) = self.live_rows(identity, key)?;
+        let present = self.counter_at(self.places(key).present);
+        let (window, rows) = self.live_rows(identity, present)?;
         let holders = rows.iter().map(|row| CounterHolder {
             node: row.node,
             session: row.session,
@@ -78,19 +79,18 @@ impl Ledger {
         Some((window, holders.collect()))
     }
 
-    fn live_rows(&self, identity: Identity, key: CounterKey) -> Option<(u64, Vec<HolderTotals>)> {
-        let (counter, end_ms) = match self.shown(key) {
-            Some(known) => known,
-            None => {
-                let window = self.limits.get(identity)?.window;
-                let id = window.id(self.now_ms);
-                (
-                    Cow::Owned(Counter::new(identity, id, 0)),
-                    window.until_ms(id),
-                )
-            }
-        };
-        let rows = self.deductions().rows(&counter, end_ms);
+    /// The window and the rows of a counter, or of one that the ledger has not seen.
+    fn live_rows(
+        &self,
+        identity: Identity,
+        counter: Option<&Counter>,
+    ) -> Option<(u64, Vec<HolderTotals>)> {
+        let window = self.limits.get(identity)?.window;
+        let unseen = Counter::new(identity, window.id(self.now_ms), 0);
+        let counter = counter.unwrap_or(&unseen);
+        let rows = self
+            .deductions()
+            .rows(counter, window.until_ms(counter.window));
         let rows = rows.filter(|row| row.out > 0 && self.nodes.is_live(row.session));
         Some((counter.window, rows.collect()))
     }
@@ -102,8 +102,9 @@ impl Ledger {
         key: CounterKey,
         is_chosen: impl Fn(NodeId) -> bool,
     ) -> u64 {
+        let shown = self.shown(key).map(|(counter, _)| counter);
         let rows = self
-            .live_rows(identity, key)
+            .live_rows(identity, shown.as_deref())
             .into_iter()
             .flat_map(|(_, rows)| rows);
         rows.filter(|row| is_chosen(row.node))

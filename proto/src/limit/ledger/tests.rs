@@ -1,5 +1,6 @@
 mod model;
 mod reference;
+mod rests;
 mod unit;
 
 use super::*;

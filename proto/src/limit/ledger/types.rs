@@ -114,6 +114,9 @@ pub const FLEET_RULES: u32 = 9;
 /// The version of the rules since which an exhausted window opens at its known count, the rows of
 /// removed nodes are folded into one, and rolling limits have allowances.
 pub const UPKEEP_RULES: u32 = 10;
+/// The version of the rules since which the ledger checks a node's releases, reports and refunds,
+/// and calls quota lost only once its session has ended.
+pub const CHECKED_RULES: u32 = 11;
 
 /// Stands for all removed nodes among the holders of a counter.
 pub const REMOVED_NODES: NodeId = NodeId(u64::MAX);
@@ -285,8 +288,9 @@ pub enum Refusal {
     /// The session is unknown, or the node has opened a newer one.
     #[error("the session is not current")]
     UnknownSession,
-    /// The session claimed to return more than it was granted: its node must open a new one with a greater nonce.
-    #[error("the session returned more than it was granted")]
+    /// The session claimed to have returned or spent more than it had: its node must open a new one
+    /// with a greater nonce.
+    #[error("the session returned or spent more than it was granted")]
     Quarantined,
     /// The node hashes identities with another secret than the other nodes: their counters would differ.
     #[error("the node's identity secret is not that of the other nodes")]

@@ -1,6 +1,6 @@
 //! A rolling upgrade under the load of agents that keep within their limits, and of some that do not.
 
-use super::{binary_of, replace};
+use super::{last_release, replace};
 use crate::proof::{
     drive::{Plan, Tally, next_window, while_calling},
     fleet::{Fleet, Told},
@@ -55,14 +55,11 @@ fn no_limit_is_exceeded_no_call_within_its_limit_is_denied_and_mixed_voters_agre
     let upstream = record(&net);
     let sets = [("paced", 40), ("eager", 2), ("rolling", 2)];
     let sets = sets.map(|(name, count)| (name, grants(name, count)));
-    let mut rolling = limited(MAX, "10s");
-    // This limit is fixed for the last release, and rolls for this one.
-    let mut usual = rolling.clone();
-    let limit = usual["tools"]["echo"]["limits"][0].as_object_mut();
-    limit.unwrap().remove("rolling");
+    let fixed = limited(MAX, "10s");
+    let mut rolling = fixed.clone();
     rolling["tools"]["echo"]["limits"][0]["rolling"] = true.into();
     // Each set of grants has the policy of its name.
-    let policies = [("paced", &usual), ("eager", &usual), ("rolling", &rolling)];
+    let policies = [("paced", &fixed), ("eager", &fixed), ("rolling", &rolling)];
     let bound = sets.iter().flat_map(|(name, set)| {
         let set = set.iter();
         set.map(|(id, token)| (id.clone(), token.clone(), (*name).to_owned()))
@@ -74,7 +71,7 @@ fn no_limit_is_exceeded_no_call_within_its_limit_is_denied_and_mixed_voters_agre
             .into(),
         grants: bound.collect(),
     };
-    let previous = binary_of("a46603c");
+    let previous = last_release();
     let mut fleet = Fleet::form_with(previous.as_ref(), &net, &told, 3, 1);
     let nodes = fleet.addresses();
     let tallies = [(); 3].map(|()| Tally::default());
@@ -126,7 +123,8 @@ fn no_limit_is_exceeded_no_call_within_its_limit_is_denied_and_mixed_voters_agre
         replace(fleet, LEASE_CLIENT, tollgate_binary());
         let has_new_rules = || {
             let status = fleet.nodes[0].tollgate(&["cluster", "status", "--json"]);
-            serde_json::from_str::<Value>(&status).unwrap()["led"]["rules_version"] == 10
+            serde_json::from_str::<Value>(&status).unwrap()["led"]["rules_version"]
+                == proto::command::RULES_VERSION
         };
         let mut windows = (0..5).map(|_| next_window(WINDOW_MS));
         assert!(windows.any(|_| has_new_rules()));
@@ -148,8 +146,6 @@ fn no_limit_is_exceeded_no_call_within_its_limit_is_denied_and_mixed_voters_agre
             max: MAX,
         };
         let found = judge(upstream.recorder(), &audits, &judged);
-        let waited = found.waited_into_next;
-        println!("{grants}: {waited} calls have waited into the next window");
         assert!(found.wrong.is_empty(), "{:#?}", found.wrong);
     }
     for (grant, _) in &sets[2].1 {

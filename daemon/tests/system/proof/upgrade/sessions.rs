@@ -1,6 +1,6 @@
 //! Sessions at `/mcp` through a rolling upgrade.
 
-use super::binary_of;
+use super::last_release;
 use rustix::process::Signal;
 use serde_json::json;
 use std::{collections::BTreeSet, thread};
@@ -56,7 +56,7 @@ fn sessions_that_have_listed_called_or_listened_go_on_at_every_node() {
         &json!({}),
         &[&token],
     ) + "bounds: { drain_delay: 0s }\n";
-    let mut nodes = four_of(binary_of("a46603c").as_ref(), &files);
+    let mut nodes = four_of(last_release().as_ref(), &files);
     let begin = |node: &Node| {
         let mut client = node.gate().client("", &token);
         eventually("a session begins", || {

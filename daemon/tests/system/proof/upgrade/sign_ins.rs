@@ -1,6 +1,6 @@
 //! People stay signed in while the nodes are replaced, and their old sign-ins can then be ended.
 
-use super::binary_of;
+use super::last_release;
 use rustix::process::Signal;
 use support::{
     nodes::{Node, four_with},
@@ -24,7 +24,7 @@ fn is_served_everywhere(nodes: &[Node], token: &str) {
 fn sign_ins_and_tokens_of_the_last_release_survive_a_rolling_upgrade() {
     let company = Company::default();
     let mut nodes = four_with(&company.config(), |node| {
-        node.program = binary_of("a46603c").into();
+        node.program = last_release().into();
         node.config = node
             .config
             .replace("freshness_max: 1s", "freshness_max: 60s");
