@@ -189,17 +189,6 @@ impl Handle {
         Ok(session)
     }
 
-    /// Whether the cluster is not known to have left rules 9, under which nodes of 0.4.0 may serve.
-    pub fn is_upgrading(&self) -> bool {
-        self.shared.rules_version.load(Ordering::Acquire) < proto::limit::ledger::UPKEEP_RULES
-    }
-
-    /// The same once the node has a session, before which it does not know the rules.
-    pub async fn learn_of_upgrade(&self) -> Result<bool, Error> {
-        self.wait_for_session(REQUEST_TIMEOUT).await?;
-        Ok(self.is_upgrading())
-    }
-
     /// Requests quota under a session. Dropping the future loses nothing: the next response includes what was granted.
     pub async fn lease(
         &self,

@@ -106,8 +106,6 @@ pub struct Replica {
     last_contact_ns: BTreeMap<NodeId, u64>,
     /// The nodes that this leader refuses, with the rules that they have announced.
     too_old: BTreeMap<NodeId, u32>,
-    /// When the last window ends in which a node of older rules has served, once none does.
-    mixed_until_ms: Option<u64>,
     clocks_requested_ns: Option<u64>,
     maintained_ns: u64,
     /// Elections started by this node. They are part of the seed for the next election timeout.
@@ -236,7 +234,6 @@ impl Replica {
             invited: None,
             last_contact_ns: BTreeMap::new(),
             too_old: BTreeMap::new(),
-            mixed_until_ms: None,
             clocks_requested_ns: None,
             maintained_ns: now.boot_ns,
             elections: 0,

@@ -28,12 +28,12 @@ use std::sync::Arc;
 pub use proto::limit::lease::LogPosition;
 
 pub const RETURNS_MAX: usize = 512;
-/// The rules of 0.4.0. A leader refuses a node that knows only earlier ones, and a node serves only
+/// The rules of 0.5.0. A leader refuses a node that knows only earlier ones, and a node serves only
 /// once its cluster applies these. Logs and snapshots of earlier rules are still read.
-pub const RULES_MIN: u32 = 9;
+pub const RULES_MIN: u32 = 10;
 
 /// The rules that a node must know to serve in a cluster that applies these. A node of rules 10
-/// can take a rolling limit for a fixed one, and a node of rules 9 counts short limits apart.
+/// can take a rolling limit for a fixed one.
 pub fn rules_required(applied: u32) -> u32 {
     applied.clamp(RULES_MIN, proto::limit::ledger::CHECKED_RULES)
 }

@@ -90,7 +90,7 @@ impl Driver {
         });
         if let Some(voter) = old.filter(|_| status.rules_version < RULES_MIN) {
             let mistake = format!(
-                "this node serves nothing while the voter {} has a release before 0.4.0: upgrade that voter too, or remove it if it is gone",
+                "this node serves nothing while the voter {} has a release before 0.5.0: upgrade that voter too, or remove it if it is gone",
                 voter.name
             );
             self.log_mistake(&mistake, now);

@@ -62,7 +62,7 @@ impl Awaited {
         match self {
             Self::Leader => "this voter has not heard a leader since its start",
             Self::Rules => {
-                "this voter waits until every voter has the release 0.4.0 or a later one"
+                "this voter waits until every voter has the release 0.5.0 or a later one"
             }
             Self::Voters => "this voter is not yet connected with every other voter that runs",
             Self::Vote => "this voter does not have its vote yet",

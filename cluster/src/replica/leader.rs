@@ -48,7 +48,6 @@ impl Replica {
         if self.leadership.take().is_some() {
             self.clock.deposed();
             self.too_old.clear();
-            self.mixed_until_ms = None;
             let leader = self.leader().filter(|leader| *leader != self.settings.node);
             for requester in self.proposals.take_in_flight() {
                 self.respond(requester, Response::Unknown);

@@ -2,9 +2,7 @@
 //! theirs. None of this is part of [`Machine::apply`](crate::machine::Machine::apply), where it would
 //! change what old logs compute.
 //!
-//! Under rules 9 a short limit may be fixed on some nodes and rolling on others, so the newer nodes
-//! count it both ways. Rules 10 end that. The switch therefore waits until no older node serves, and
-//! until the fixed windows in which one has served are over.
+//! Older nodes are refused after the switch, so it waits until none of them serves.
 
 use super::Replica;
 use crate::wire::{RULES_MIN, Request, rules_required};
@@ -35,7 +33,7 @@ impl Replica {
     }
 
     /// The rules to switch to now, if there are any.
-    pub(super) fn next_rules(&mut self, now: Now) -> Option<u32> {
+    pub(super) fn next_rules(&self, now: Now) -> Option<u32> {
         let rules = self.machine.rules_version();
         let newest = self.settings.rules_max;
         if newest <= rules {
@@ -49,7 +47,7 @@ impl Replica {
         is_due.then_some(RULES_MIN)
     }
 
-    fn has_outlived_older_nodes(&mut self, newest: u32, now: Now) -> bool {
+    fn has_outlived_older_nodes(&self, newest: u32, now: Now) -> bool {
         let ledger = self.machine.ledger();
         let serves_older = |node: NodeId| {
             (RULES_MIN..newest).contains(&self.machine.rules_max_of(node))
@@ -57,14 +55,6 @@ impl Replica {
                 && self.silence_ns(node, now) < ABSENT_NS
         };
         let mut members = self.machine.members();
-        if !self.machine.may_set_rules(newest) || members.any(|(node, _)| serves_older(node)) {
-            self.mixed_until_ms = None;
-            return false;
-        }
-        let until_ms = *self
-            .mixed_until_ms
-            .get_or_insert_with(|| ledger.short_fixed_windows_end_ms());
-        let applied_ms = ledger.now_ms();
-        self.clock.stamp(applied_ms, now).unwrap_or(applied_ms) >= until_ms
+        self.machine.may_set_rules(newest) && !members.any(|(node, _)| serves_older(node))
     }
 }

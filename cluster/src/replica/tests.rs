@@ -488,7 +488,7 @@ fn a_node_of_old_rules_gets_neither_a_session_nor_grants_until_it_is_upgraded() 
         for request in [hello, Request::Fresh { have }] {
             let is_refused =
                 net.request(1, 1, request) == Some(Response::Member(MemberRefusal::Rules));
-            // This cluster has left rules 9 behind.
+            // This cluster has left the rules of the last release behind.
             assert_eq!(is_refused, rules_max <= RULES_MIN);
         }
         assert_eq!(net.status().members[0].rules_max, rules_max);

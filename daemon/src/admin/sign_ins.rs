@@ -10,13 +10,9 @@ use super::{
 use crate::{identity::Listed, own_tokens::LiveSignIn, tasks::spawn_local, view::View};
 use http::StatusCode;
 use proto::{
-    admin::{
-        Unheard,
-        sign_ins::{GetSignIns, SIGN_INS_MAX, SignIn, SignIns, SignOut, SignedOut},
-    },
+    admin::sign_ins::{GetSignIns, SIGN_INS_MAX, SignIn, SignIns, SignOut, SignedOut},
     command::Role,
     identity::{PersonName, quoted},
-    limit::ledger::UPKEEP_RULES,
     time::rfc3339,
 };
 use std::{
@@ -180,15 +176,11 @@ pub(super) async fn end(
         change,
     )
     .await?;
-    let (mut nodes, strays, earlier) = tokio::join!(
+    let (mut nodes, strays) = tokio::join!(
         stop::confirm(state, ending.version),
-        super::departures::unconfirmed(state),
-        without_ends(state)
+        super::departures::unconfirmed(state)
     );
-    nodes
-        .confirmed
-        .retain(|name| earlier.iter().all(|unheard| unheard.node != *name));
-    nodes.unheard.extend(strays.into_iter().chain(earlier));
+    nodes.unheard.extend(strays);
     let unrevoked = (ending.unrevoked > 0).then(|| {
         format!(
             "the provider has not confirmed the revocation of {} of their refresh tokens. The gateway has deleted its only copies",
@@ -206,23 +198,6 @@ pub(super) async fn end(
         failures: Vec::new(),
         nodes,
     })
-}
-
-/// The running nodes whose release confirms an end like a stop that has expired, and ignores it.
-async fn without_ends(state: &AdminState) -> Vec<Unheard> {
-    let members = state
-        .cluster
-        .status()
-        .await
-        .into_iter()
-        .flat_map(|status| status.members);
-    let earlier =
-        members.filter(|member| member.reachable && (1..UPKEEP_RULES).contains(&member.rules_max));
-    let unheard = earlier.map(|member| Unheard {
-        node: member.name,
-        why: "its release knows no sign-outs, so access tokens and sessions work there until it is upgraded".to_owned(),
-    });
-    unheard.collect()
 }
 
 /// Ends the sign-ins that each new revocation covers, whether a file or a command has brought it.

@@ -126,9 +126,9 @@ fn too_old(member: &wire::MemberStatus, status: &wire::Status) -> Option<Trouble
     };
     let name = &member.name;
     let release = if member.rules_max < wire::RULES_MIN {
-        "a release before 0.4.0"
+        "a release before 0.5.0"
     } else {
-        "release 0.4.0"
+        "release 0.5.0"
     };
     Some(troubles::OLD_NODE.with(format!(
         "{name} has {release}, {effect}: upgrade it, or run `tollgate cluster remove {name}`"

@@ -504,13 +504,8 @@ impl ViewManager {
     }
 
     async fn define(&self, view: &View) -> Result<(), ActivationError> {
-        let limiter = &self.targets.limiter;
-        let define = async {
-            let is_upgrading = limiter.learn_of_upgrade().await?;
-            let fixed = is_upgrading.then(|| view.limits_for_upgrade());
-            let limits: Vec<_> = view.limits().chain(fixed.into_iter().flatten()).collect();
-            limiter.define(limits, clock::now()).await
-        };
+        let limits: Vec<_> = view.limits().collect();
+        let define = self.targets.limiter.define(limits, clock::now());
         let wait = if self.revision == 0 {
             FIRST_WAIT
         } else {

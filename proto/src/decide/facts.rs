@@ -154,10 +154,6 @@ impl<F: Facts> Usage for PolicyFacts<'_, F> {
         refusal.filter(|_| !self.subject.is_answer())
     }
 
-    fn is_upgrading(&self) -> bool {
-        self.facts.counters().is_upgrading()
-    }
-
     fn has_marks(&self, marks: &[String]) -> bool {
         match self.facts.marks(marks) {
             Ok(marked) => self.marked.set(marked),

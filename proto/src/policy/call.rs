@@ -48,10 +48,6 @@ pub trait Usage {
         amount: u64,
         unix_ms: u64,
     ) -> Option<Option<u64>>;
-    /// Whether nodes of rules 9 may share the counters.
-    fn is_upgrading(&self) -> bool {
-        false
-    }
     /// Whether the caller has all of these marks. Where that is not known, it counts as marked.
     fn has_marks(&self, _marks: &[String]) -> bool {
         true

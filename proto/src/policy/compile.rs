@@ -319,8 +319,6 @@ pub(super) enum Key {
 pub(super) struct LimitCharge {
     /// The limit's index among the policy's.
     pub index: usize,
-    /// It is one of [`Policy::limits_for_upgrade`].
-    pub is_for_upgrade: bool,
     pub scale: Scale,
     pub keys_max: u32,
     /// A rule keeps the key from approvers, so no list of counters may show it.
@@ -568,33 +566,21 @@ struct Compiler<'p> {
 }
 
 impl<'p> Compiler<'p> {
-    /// The charges of a step: none, one, or those of a session limit and its companion. A limit that
-    /// rolls by default has them once more, as a fixed limit for the time of an upgrade.
+    /// The charges of a step: none, one, or those of a session limit and its companion.
     fn charges(&mut self, tool: Option<&'p str>, step: &'p ir::Step) -> Vec<LimitCharge> {
         let Some(limit) = step.what.limit() else {
             return Vec::new();
         };
         let companion = limit.companion(self.site.sessions_per_grant);
-        let limits = || std::iter::once(limit).chain(&companion);
-        let mut takes: Vec<_> = limits()
-            .map(|limit| self.charge(tool, step, limit, false))
-            .collect();
-        for fixed in limits().filter_map(ir::Limit::as_fixed) {
-            takes.push(self.charge(tool, step, &fixed, true));
-        }
+        let limits = std::iter::once(limit).chain(&companion);
+        let takes: Vec<_> = limits.map(|limit| self.charge(tool, step, limit)).collect();
         if let (Some(take), None) = (takes.first(), &limit.key) {
             self.counters.insert((tool, &limit.counter), take.index);
         }
         takes
     }
 
-    fn charge(
-        &mut self,
-        tool: Option<&str>,
-        step: &ir::Step,
-        limit: &ir::Limit,
-        is_for_upgrade: bool,
-    ) -> LimitCharge {
+    fn charge(&mut self, tool: Option<&str>, step: &ir::Step, limit: &ir::Limit) -> LimitCharge {
         let site = &self.site;
         let is_read = self.read.contains(&(tool, limit.counter.as_str()));
         let tool = match (self.policy.kind, tool.unwrap_or("*")) {
@@ -604,11 +590,7 @@ impl<'p> Compiler<'p> {
             }
         };
         let counter = limit.counter.clone();
-        self.limit_names.push(LimitName {
-            tool,
-            counter,
-            is_for_upgrade,
-        });
+        self.limit_names.push(LimitName { tool, counter });
         let max = limit.max.unwrap_or(UNITS_MAX);
         let unnamed = Arc::new(Limit {
             // `Policy::move_to` gives it these two, which depend on the server.
@@ -646,7 +628,6 @@ impl<'p> Compiler<'p> {
             .filter_map(|(_, step)| step.what.approval());
         LimitCharge {
             index: self.limits.len() - 1,
-            is_for_upgrade,
             scale: limit.scale,
             is_key_hidden: limit.key.is_some()
                 && approvals.any(|approval| approval.hide.iter().any(overlaps)),

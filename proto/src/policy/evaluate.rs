@@ -345,7 +345,6 @@ impl Rules {
                 Check::DenyIf(_) => {
                     applies(step, usage, all_hold(self, step, arguments, usage, call))?
                 }
-                Check::Charge(take, ..) if take.is_for_upgrade && !usage.is_upgrading() => false,
                 Check::Charge(take, amount, key) => {
                     let amount = units(step, take, amount, arguments)?;
                     let key = match key {

@@ -509,7 +509,7 @@ pub struct Limit {
     /// How long a call may wait for room.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub wait_ms: Option<u64>,
-    /// It rolls although its document does not say so. Nodes of rules 9 take it for a fixed limit.
+    /// It rolls although its document does not say so.
     #[serde(skip)]
     pub rolls_by_default: bool,
 }
@@ -538,7 +538,7 @@ impl Limit {
         matches!(self.key, Some(LimitKey::Call(_)))
     }
 
-    /// The fixed limit that nodes of rules 9 count in the place of one that rolls by default.
+    /// The same limit with a fixed window, if it rolls only by default.
     pub(super) fn as_fixed(&self) -> Option<Limit> {
         match self.kind {
             Kind::Rate(Window::Rolling(ms)) if self.rolls_by_default => Some(Limit {

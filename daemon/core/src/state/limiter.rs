@@ -231,11 +231,6 @@ impl Limiter {
         self.shared.define(limits, now).await
     }
 
-    /// Waits until the cluster's rules are known, and returns [`Usage::is_upgrading`].
-    pub async fn learn_of_upgrade(&self) -> Result<bool, cluster::handle::Error> {
-        self.shared.handle.learn_of_upgrade().await
-    }
-
     /// Removes counters that are no longer needed; bounded work per call. To be called every few seconds.
     pub fn sweep(&self, now: Now) {
         self.shared.process_due(now);
@@ -293,10 +288,6 @@ impl Limiter {
 }
 
 impl Usage for Limiter {
-    fn is_upgrading(&self) -> bool {
-        self.shared.handle.is_upgrading()
-    }
-
     fn used(&self, _limit: &Limit, key: CounterKey, _unix_ms: u64) -> u64 {
         let now = (self.shared.clock)();
         self.shared.charged(key, self.shared.handle.ledger_ms(now))

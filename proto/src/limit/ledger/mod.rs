@@ -140,17 +140,6 @@ impl Ledger {
             .min()
     }
 
-    /// When the last short fixed window ends that has a counter or an allowance; 0 if there is none.
-    pub fn short_fixed_windows_end_ms(&self) -> u64 {
-        let allowed = self.allowances.iter().map(|(key, _)| key);
-        let is_meant = |(_, identity): &WindowKey| {
-            let window = self.limits.get(*identity).map(|limit| limit.window);
-            window.is_some_and(|window| window.is_short() && window.span_ms().is_none())
-        };
-        let windows = self.counted.iter().copied().chain(allowed).filter(is_meant);
-        windows.map(|(end_ms, _)| end_ms).max().unwrap_or(0)
-    }
-
     /// The number of counters whose window is not over.
     pub fn counters(&self) -> usize {
         self.counters.len()

@@ -3,7 +3,7 @@
 use super::{LABEL_BYTES_MAX, Members, Policy, Postures, Rules, list_revision, revision};
 use crate::{
     limit::{
-        Kind, Limit, Scope,
+        Kind, Scope,
         identity::{IdentityParts, counter_key},
     },
     policy::{baseline::Baseline, ir, uses::Uses},
@@ -15,7 +15,6 @@ use std::sync::Arc;
 pub(super) struct LimitName {
     pub tool: String,
     pub counter: String,
-    pub is_for_upgrade: bool,
 }
 
 impl Policy {
@@ -42,31 +41,13 @@ impl Policy {
         policy
     }
 
-    /// The fixed forms of the limits that roll by default. Nodes of rules 9 count only these, so
-    /// the others count them too for as long as [`crate::policy::Usage::is_upgrading`].
-    pub fn limits_for_upgrade(&self) -> Vec<&Arc<Limit>> {
-        let mut limits: Vec<_> = self
-            .rules()
-            .flat_map(|rules| rules.limits_where(true))
-            .collect();
-        for section in self
-            .resources
-            .iter()
-            .chain(&self.prompts)
-            .chain(&self.events)
-        {
-            limits.extend(section.limits_for_upgrade());
-        }
-        limits
-    }
-
     /// Gives its limits, and those of its sections, the counters of this server.
     pub(super) fn move_to(&mut self, server: &str) {
         let Members::One(rules) = &mut self.members else {
             return;
         };
         rules.move_to(server, &self.name);
-        self.limits = rules.limits_where(false).cloned().collect();
+        self.limits = rules.limits.to_vec();
         for section in self
             .resources
             .iter_mut()
@@ -80,19 +61,10 @@ impl Policy {
 }
 
 impl Rules {
-    fn limits_where(&self, is_for_upgrade: bool) -> impl Iterator<Item = &Arc<Limit>> {
-        let named = self.limits.iter().zip(&*self.limit_names);
-        named.filter_map(move |(limit, name)| {
-            (name.is_for_upgrade == is_for_upgrade).then_some(limit)
-        })
-    }
-
     fn move_to(&mut self, server: &str, policy: &str) {
         self.server = server.into();
         self.fixed_keys.clear();
-        for (limit, LimitName { tool, counter, .. }) in
-            self.limits.iter_mut().zip(&*self.limit_names)
-        {
+        for (limit, LimitName { tool, counter }) in self.limits.iter_mut().zip(&*self.limit_names) {
             let limit = Arc::make_mut(limit);
             limit.label = label(&[server, policy, tool, counter]);
             // These scopes have the same counter on every server.

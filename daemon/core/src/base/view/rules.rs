@@ -266,12 +266,6 @@ impl View {
         of_policies.chain(self.budgets().flat_map(|budget| budget.limits()))
     }
 
-    /// See [`proto::policy::Policy::limits_for_upgrade`].
-    pub fn limits_for_upgrade(&self) -> impl Iterator<Item = &Arc<proto::limit::Limit>> {
-        let policies = self.policies.values();
-        policies.flat_map(|used| used.policy.limits_for_upgrade())
-    }
-
     /// Sentences about policies that do not fit a server or a grant which they are bound to.
     fn misplaced_rules(&self) -> BTreeSet<String> {
         let (mut sentences, mut seen) = (BTreeSet::new(), HashSet::new());
