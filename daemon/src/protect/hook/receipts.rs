@@ -169,4 +169,15 @@ mod tests {
         let receipt = note.receipt_for(br#"{ "b": 2, "a": 1 }"#).unwrap();
         assert_eq!(receipt.limits, [u128::MAX]);
     }
+
+    #[test]
+    fn the_receipts_of_bc6481a_hold_for_their_calls() {
+        let stored = "tests/stored/protect-bc6481a/.local/state/tollgate/calls";
+        let files = fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join(stored)).unwrap();
+        let notes = files.map(|file| CallNote::read(file.unwrap().path()).unwrap());
+        let receipts = notes.map(|note| note.receipt_for(b"{}").unwrap());
+        let mut questions: Vec<_> = receipts.map(|receipt| receipt.questions.len()).collect();
+        questions.sort_unstable();
+        assert_eq!(questions, [0, 1]);
+    }
 }

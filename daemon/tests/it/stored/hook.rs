@@ -12,8 +12,12 @@ use support::setups::{
 
 /// A machine with the files that `protect` of this release has written.
 pub fn laptop_of(release: &Release) -> Laptop {
+    laptop_with(&release.home("protect"))
+}
+
+pub fn laptop_with(fixture: &Home) -> Laptop {
     let laptop = Laptop::with("home/shop/README", "");
-    move_in(&laptop, &release.home("protect"), Path::new(""));
+    move_in(&laptop, fixture, Path::new(""));
     laptop
 }
 

@@ -2,6 +2,7 @@
 
 mod a46603c;
 mod aa4567e;
+mod bc6481a;
 mod drafts;
 mod e27973f;
 mod e75d3df;
