@@ -346,6 +346,9 @@ impl Machine {
                             // A voter is replaced under its name and address. The name of a lease client says nothing of its machine.
                             self.departures.forget(|known| known.name == *name);
                         }
+                        if let proto::command::Member::CancelRemoval { nodes } = member {
+                            self.departures.cancel(nodes);
+                        }
                         Reply::Done
                     }
                     Ok(Some(removed)) => {

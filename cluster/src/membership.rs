@@ -8,9 +8,12 @@
 //! Every change is one joint change, so that a voter and its replacement change at the same time. The leader ends the
 //! joint configuration with a second entry. A leader that is being removed transfers leadership first. If it inherits
 //! the second entry from an earlier leader, it is removed at once and steps down.
+//!
+//! A removal is accepted only if [`judge_removal`] finds that it can be planned. If voters fail
+//! before that, the node stays `leaving` until they return, or until the removal is cancelled.
 
 use crate::wire::{MemberStatus, Status};
-use proto::command::{NodeId, Role};
+use proto::command::{MemberRefusal, NodeId, Role};
 use raft::eraftpb::{
     ConfChangeSingle, ConfChangeTransition, ConfChangeType, ConfChangeV2, ConfState,
 };
@@ -159,7 +162,7 @@ pub fn plan(view: &MembershipView) -> Option<Step> {
         promote.is_empty() && promotion_count(stay.len(), ready.len() + coming.len()) > 0;
     let changes = !promote.is_empty() || (!remove.is_empty() && !is_early);
     // Never enters a configuration without a reachable majority, because it could not be left again.
-    if changes && !next.is_empty() && alive > next.len() / 2 {
+    if changes && is_majority(alive, next.len()) {
         return Some(Step::EnterJoint {
             promote: promote.to_vec(),
             remove,
@@ -174,6 +177,33 @@ pub fn plan(view: &MembershipView) -> Option<Step> {
         .filter(|_| now.learners.len() < LEARNERS_MAX)
         .copied()
         .map(Step::AddLearner)
+}
+
+/// Whether the voters can do without these nodes, and without those that are leaving already.
+/// Reachable learners count as far as [`plan`] would promote them in the same change.
+pub fn judge_removal(members: &[MemberStatus], nodes: &[NodeId]) -> Result<(), MemberRefusal> {
+    let (removed, staying): (Vec<_>, Vec<_>) = members
+        .iter()
+        .filter(|member| member.role == Role::Voter && !member.leaving)
+        .partition(|member| nodes.contains(&member.node));
+    if removed.iter().all(|member| member.learner) {
+        return Ok(());
+    }
+    let (learners, voters): (Vec<_>, Vec<_>) =
+        staying.into_iter().partition(|member| member.learner);
+    if voters.is_empty() {
+        return Err(MemberRefusal::LastVoter);
+    }
+    let reachable = |all: &[&MemberStatus]| all.iter().filter(|member| member.reachable).count();
+    let promoted = promotion_count(voters.len(), reachable(&learners));
+    if !is_majority(reachable(&voters) + promoted, voters.len() + promoted) {
+        return Err(MemberRefusal::NoMajority);
+    }
+    Ok(())
+}
+
+fn is_majority(reachable: usize, voters: usize) -> bool {
+    reachable > voters / 2
 }
 
 impl Status {

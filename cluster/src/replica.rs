@@ -18,6 +18,7 @@ mod patience;
 mod proposals;
 mod reads;
 mod recalls;
+mod removals;
 mod rules;
 mod store;
 mod succession;

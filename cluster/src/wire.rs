@@ -42,6 +42,8 @@ pub const CONSOLE_RULES: u32 = 5;
 /// The version of the rules since which approvals have details, several resources change at once, and departures and
 /// marks are kept.
 pub const DETAILS_RULES: u32 = 6;
+/// The version of the rules since which a removal can be cancelled.
+pub const CANCEL_RULES: u32 = 11;
 pub const DEFINITIONS_MAX: usize = 512;
 /// Bytes of resources in one page of the control plane, unless a single one is larger.
 pub const PAGE_BYTES: usize = 1 << 20;
@@ -191,6 +193,7 @@ impl Request {
                 | Operate::Remove { .. }
                 | Operate::Rules { .. },
             ) => 1,
+            Request::Operate(Operate::CancelRemoval { .. }) => CANCEL_RULES,
             _ => RULES_MIN,
         }
     }
@@ -249,7 +252,8 @@ pub enum Operate {
         /// `host:port`.
         address: String,
     },
-    /// Removes nodes; voters among them in one joint change.
+    /// Removes nodes; voters among them in one joint change. It is refused as a whole unless
+    /// [`judge_removal`](crate::membership::judge_removal) accepts it.
     Remove {
         nodes: Vec<NodeId>,
     },
@@ -265,6 +269,10 @@ pub enum Operate {
     ControlAll(Vec<control::Change>),
     /// Notes that these removed nodes no longer run.
     ForgetNodes {
+        nodes: Vec<NodeId>,
+    },
+    /// See [`proto::command::Member::CancelRemoval`].
+    CancelRemoval {
         nodes: Vec<NodeId>,
     },
 }

@@ -260,6 +260,8 @@ calls! {
     Admin Post "/v1/cluster/token" members::NewToken => members::Token;
     /// Removes nodes, by name or id.
     Admin Post "/v1/cluster/remove" members::Remove => members::Done;
+    /// Lets nodes stay whose removal has not taken effect yet, by name or id.
+    Admin Post "/v1/cluster/cancel-removal" members::CancelRemoval => members::Done;
     /// Notes that removed nodes no longer run, by name or id.
     Admin Post "/v1/cluster/forget" members::Forget => members::Done;
     /// How far this node's clock is from the ledger's.

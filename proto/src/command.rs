@@ -43,6 +43,7 @@ pub use crate::id::NodeId;
 /// 11. The ledger ignores an early release of a rolling allowance, and quarantines a session that
 ///     has spent more than it had. Of a rolling limit, a closed session's rest is credited, a
 ///     running one's is never lost, and an unheard allowance covers the rest of the one before.
+///     A pending removal can be cancelled: [`Member::CancelRemoval`].
 pub const RULES_VERSION: u32 = 11;
 /// Most commands in one batch.
 pub const COMMANDS_MAX: usize = 1_024;
@@ -224,6 +225,9 @@ pub enum Member {
     },
     /// Removes a node: its session ends, and its id is never reused.
     Remove { node: NodeId },
+    /// Lets all of these nodes stay, or none if Raft has begun to remove one. Since version 11 of
+    /// the rules.
+    CancelRemoval { nodes: Vec<NodeId> },
 }
 
 /// The result of one command.
@@ -288,4 +292,11 @@ pub enum MemberRefusal {
     /// There are too many unused tokens.
     #[error("too many unused join tokens")]
     TokensFull,
+    #[error("the voters that can be reached would be no majority of those that remain")]
+    NoMajority,
+    #[error("the removal has taken effect, and cannot be cancelled: let the node join anew")]
+    TooLate,
+    /// The response to a removal that was still waiting.
+    #[error("a removal was cancelled meanwhile: `tollgate cluster status` shows who stays")]
+    Cancelled,
 }

@@ -782,6 +782,20 @@ pub(super) fn samples() -> Vec<(String, Vec<u8>)> {
             put_request(b, 300, &request)
         });
     }
+    let nodes = vec![NodeId(9)];
+    let cancel = Request::Operate(Operate::CancelRemoval { nodes });
+    add("request cancel removal of rules 11".to_owned(), &|b| {
+        put_request(b, 300, &cancel)
+    });
+    for (name, refusal) in [
+        ("no majority", MemberRefusal::NoMajority),
+        ("too late", MemberRefusal::TooLate),
+        ("cancelled", MemberRefusal::Cancelled),
+    ] {
+        add(format!("answer {name} of rules 11"), &|b| {
+            put_response(b, &ToRequester::Response(300, &Response::Member(refusal)))
+        });
+    }
     add("answer location".to_owned(), &|b| {
         put_response(
             b,

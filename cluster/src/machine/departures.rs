@@ -50,6 +50,11 @@ impl Departures {
         }
     }
 
+    /// Drops the records of nodes that stay. A later removal must find out anew whether it is heard.
+    pub(super) fn cancel(&mut self, nodes: &[NodeId]) {
+        self.left.retain(|node, _| !nodes.contains(node));
+    }
+
     /// Notes that the nodes which `has_stopped` picks no longer run.
     pub(super) fn forget(&mut self, has_stopped: impl Fn(&Departure) -> bool) {
         self.left

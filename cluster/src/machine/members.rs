@@ -132,6 +132,7 @@ impl Members {
                 Ok(None)
             }
             Member::Remove { node } => self.remove(*node),
+            Member::CancelRemoval { nodes } => self.cancel_removal(nodes).map(|()| None),
         }
     }
 
@@ -200,6 +201,28 @@ impl Members {
             self.version += 1;
         }
         Ok(None)
+    }
+
+    /// A node that is not leaving stays anyway, so a repetition changes nothing.
+    fn cancel_removal(&mut self, nodes: &[NodeId]) -> Result<(), MemberRefusal> {
+        let Configuration {
+            voters, learners, ..
+        } = &self.configuration;
+        for node in nodes {
+            match self.present.get(node) {
+                Some(entry) if !entry.leaving => {}
+                Some(_) if voters.contains(node) || learners.contains(node) => {}
+                None if !self.removed.contains(node) => return Err(MemberRefusal::Unknown),
+                Some(_) | None => return Err(MemberRefusal::TooLate),
+            }
+        }
+        for (node, entry) in &mut self.present {
+            if entry.leaving && nodes.contains(node) {
+                entry.leaving = false;
+                self.version += 1;
+            }
+        }
+        Ok(())
     }
 
     pub(super) fn set_configuration(&mut self, configuration: Configuration) {

@@ -7,7 +7,7 @@ use super::{
 };
 use crate::wire::{LogPosition, Push, Response};
 use proto::{
-    command::{Batch, Command, Reply},
+    command::{Batch, Command, MemberRefusal, Reply},
     time::Now,
 };
 
@@ -76,16 +76,23 @@ impl Replica {
     }
 
     fn complete_removals(&mut self, at: LogPosition) {
-        let machine = &self.machine;
-        let is_over = |removal: &mut Removal| {
-            removal
-                .nodes
-                .iter()
-                .all(|node| machine.member(*node).is_none())
-        };
-        let over: Vec<Removal> = self.proposals.removals.extract_if(.., is_over).collect();
-        for removal in over {
-            self.respond(removal.requester, Response::Done { at });
+        for removal in std::mem::take(&mut self.proposals.removals) {
+            let members = || {
+                removal
+                    .nodes
+                    .iter()
+                    .filter_map(|node| self.machine.member(*node))
+            };
+            if members().next().is_none() {
+                self.respond(removal.requester, Response::Done { at });
+            } else if members().any(|entry| !entry.leaving) {
+                self.respond(
+                    removal.requester,
+                    Response::Member(MemberRefusal::Cancelled),
+                );
+            } else {
+                self.proposals.removals.push(removal);
+            }
         }
     }
 

@@ -4,8 +4,8 @@ use super::{
     Replica,
     lowered::LoweredLimits,
     proposals::{
-        InFlightEntry, PendingProposal, PendingRead, ProposalPart, QueuedRequest, ReadKind,
-        Requester,
+        HeldRemoval, InFlightEntry, PendingProposal, PendingRead, ProposalPart, QueuedRequest,
+        ReadKind, Requester,
     },
     recalls::recall_all,
 };
@@ -78,6 +78,9 @@ impl Replica {
         // Before its first own entry is applied, a leader does not know which sessions exist.
         if self.leadership.is_none() || !self.raft.raft.apply_to_current_term() {
             return;
+        }
+        for removal in std::mem::take(&mut self.proposals.held_removals) {
+            self.consider_removal(removal, now);
         }
         let released = self.recalls.release(now.boot_ns);
         self.proposals.inbox.extend(released);
@@ -292,23 +295,14 @@ impl Replica {
                 member(Member::Address { node, address })
             }
             Operate::Remove { nodes } => {
-                let is_recorded = self.machine.rules_version() >= crate::wire::DETAILS_RULES;
-                let departs = nodes
-                    .iter()
-                    .filter(|_| is_recorded)
-                    .map(|&node| Command::Depart {
-                        node,
-                        is_heard: self.is_reachable(node, now),
-                    });
-                let removes = departs.chain(
-                    nodes
-                        .iter()
-                        .map(|node| Command::Member(Member::Remove { node: *node })),
-                );
-                let mut proposal = PendingProposal::new(Some(requester), removes.collect());
-                proposal.removes = nodes;
-                proposal
+                let removal = HeldRemoval {
+                    requester,
+                    nodes,
+                    since_ns: now.boot_ns,
+                };
+                return self.consider_removal(removal, now);
             }
+            Operate::CancelRemoval { nodes } => member(Member::CancelRemoval { nodes }),
         };
         self.enqueue(requester, proposal, now);
     }
@@ -334,7 +328,7 @@ impl Replica {
         }
     }
 
-    fn enqueue(&mut self, requester: Requester, proposal: PendingProposal, now: Now) {
+    pub(super) fn enqueue(&mut self, requester: Requester, proposal: PendingProposal, now: Now) {
         if !proposal.fits() {
             return self.respond(requester, Response::Refused(Refusal::Overflow));
         }
@@ -402,6 +396,10 @@ impl Replica {
             term: self.raft.raft.term,
             parts: parts.collect(),
             sets_clock: is_unstamped,
+            cancels_removal: batch
+                .commands
+                .iter()
+                .any(|command| matches!(command, Command::Member(Member::CancelRemoval { .. }))),
         };
         #[cfg(feature = "faults")]
         let proposed = self.respond_before_commit(proposed, &batch);
@@ -527,7 +525,10 @@ impl Replica {
     /// Proposes the next step towards the wanted set of voters.
     fn plan_membership(&mut self, now: Now) {
         let raft = &self.raft.raft;
-        if raft.has_pending_conf() || raft.lead_transferee.is_some() {
+        // A change that followed a cancellation in the log would remove a node that was told to stay.
+        let in_flight = &self.proposals.in_flight;
+        let is_cancelling = in_flight.iter().any(|entry| entry.cancels_removal);
+        if raft.has_pending_conf() || raft.lead_transferee.is_some() || is_cancelling {
             return;
         }
         let wanted = self

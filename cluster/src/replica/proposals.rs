@@ -61,6 +61,8 @@ pub(super) struct InFlightEntry {
     pub(super) parts: Vec<ProposalPart>,
     /// It sets the clock, so nothing is proposed until it is applied.
     pub(super) sets_clock: bool,
+    /// It cancels a removal, so no change of voters is planned until it is applied.
+    pub(super) cancels_removal: bool,
 }
 
 /// One request's part of a batch.
@@ -94,6 +96,15 @@ pub(super) enum ReadKind {
     History { name: String, before: u64 },
 }
 
+/// A removal that is not proposed until the voters that it leaves have been heard.
+#[derive(Debug)]
+pub(super) struct HeldRemoval {
+    pub(super) requester: Requester,
+    pub(super) nodes: Vec<NodeId>,
+    /// When it was requested, boot clock nanoseconds.
+    pub(super) since_ns: u64,
+}
+
 /// Removals in progress.
 #[derive(Debug)]
 pub(super) struct Removal {
@@ -117,6 +128,7 @@ pub(super) struct ProposalQueue {
     pub(super) reading: Option<(u64, Vec<PendingRead>)>,
     /// Confirmed reads, and the index that must be applied first.
     pub(super) readable: VecDeque<(u64, Vec<PendingRead>)>,
+    pub(super) held_removals: Vec<HeldRemoval>,
     pub(super) removals: Vec<Removal>,
     /// When each node will have used up the rate for what it has sent, boot clock nanoseconds.
     rate_until_ns: BTreeMap<NodeId, u64>,
@@ -245,6 +257,14 @@ impl ProposalQueue {
         all.map(|requester| requester.node).collect()
     }
 
+    /// Whether a removal of this node is queued or in flight, so that the members do not show it yet.
+    pub(super) fn is_removing(&self, node: NodeId) -> bool {
+        let queued = self.queue.iter().flat_map(|proposal| &proposal.removes);
+        let in_flight = self.in_flight.iter().flat_map(|entry| &entry.parts);
+        let in_flight = in_flight.flat_map(|part| &part.removes);
+        queued.chain(in_flight).any(|removed| *removed == node)
+    }
+
     /// Whether commands that the leader proposed itself are still queued or in flight.
     pub(super) fn has_own_commands(&self) -> bool {
         let queued = self
@@ -332,6 +352,7 @@ impl ProposalQueue {
         let readable = self.readable.drain(..).flat_map(|(_, reads)| reads);
         let reads = self.reads.drain(..).chain(reading).chain(readable);
         let inbox = self.inbox.drain(..).map(|queued| queued.requester);
+        let held = self.held_removals.drain(..).map(|held| held.requester);
         let queue = self
             .queue
             .drain(..)
@@ -339,6 +360,7 @@ impl ProposalQueue {
         reads
             .map(|read| read.requester)
             .chain(inbox)
+            .chain(held)
             .chain(queue)
             .collect()
     }
@@ -444,6 +466,7 @@ mod tests {
                 term: 1,
                 parts: Vec::new(),
                 sets_clock: false,
+                cancels_removal: false,
             });
         }
         queue.enqueue(proposal(1));

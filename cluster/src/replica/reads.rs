@@ -4,7 +4,10 @@ use super::{
     Replica,
     proposals::{PendingRead, ReadKind},
 };
-use crate::wire::{MemberAddress, MemberStatus, PAGE_BYTES, Response, Status};
+use crate::{
+    machine::MemberEntry,
+    wire::{MemberAddress, MemberStatus, PAGE_BYTES, Response, Status},
+};
 use proto::{
     command::{NodeId, Role},
     time::Now,
@@ -99,11 +102,15 @@ impl Replica {
         }
     }
 
-    fn status(&self, now: Now) -> Status {
+    pub(super) fn member_status(
+        &self,
+        node: NodeId,
+        entry: &MemberEntry,
+        now: Now,
+    ) -> MemberStatus {
         let raft = &self.raft.raft;
-        let ledger = self.machine.ledger();
         let configuration = self.machine.configuration();
-        let members = self.machine.members().map(|(node, entry)| MemberStatus {
+        MemberStatus {
             node,
             name: entry.name.clone(),
             address: entry.address.clone(),
@@ -120,7 +127,14 @@ impl Replica {
             },
             rules_max: self.announced_rules(node),
             leaving: entry.leaving,
-        });
+        }
+    }
+
+    fn status(&self, now: Now) -> Status {
+        let raft = &self.raft.raft;
+        let ledger = self.machine.ledger();
+        let members = self.machine.members();
+        let members = members.map(|(node, entry)| self.member_status(node, entry, now));
         Status {
             cluster: self.machine.cluster(),
             leader: self.settings.node,
@@ -148,16 +162,19 @@ impl Replica {
         now.boot_ns.saturating_sub(heard_ns.max(since_ns))
     }
 
+    pub(super) fn election_ns(&self) -> u64 {
+        let ticks = self.settings.election_ticks as u64;
+        ticks
+            .saturating_mul(self.settings.tick_ms)
+            .saturating_mul(1_000_000)
+    }
+
     /// Whether the node was heard from recently: a voter within an election timeout; a lease client, which sends about
     /// one request per second, within [`CLIENT_SILENT_NS`].
     pub(super) fn is_reachable(&self, node: NodeId, now: Now) -> bool {
-        let ticks = self.settings.election_ticks as u64;
-        let election_ns = ticks
-            .saturating_mul(self.settings.tick_ms)
-            .saturating_mul(1_000_000);
         let within_ns = match self.machine.member(node).map(|entry| entry.role) {
             Some(Role::Client) => CLIENT_SILENT_NS,
-            _ => election_ns,
+            _ => self.election_ns(),
         };
         let since = |at: &u64| now.boot_ns.saturating_sub(*at);
         node == self.settings.node

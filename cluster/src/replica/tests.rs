@@ -3,6 +3,7 @@
 mod chaos;
 mod idle;
 mod net;
+mod removals;
 mod shrink;
 mod succession;
 

@@ -12,7 +12,6 @@ use super::{
 use crate::clock;
 use ::cluster::handle::KnownMember;
 use ::cluster::wire::{self, Operate};
-use http::StatusCode;
 use platform::sys::DirBuilderExt as _;
 use proto::{
     admin::{
@@ -20,7 +19,7 @@ use proto::{
         nodes::Difference,
         troubles::FILES_DIFFER,
     },
-    command::{NodeId, Role},
+    command::Role,
     limit::Scale,
     time::rfc3339,
 };
@@ -38,11 +37,6 @@ const SNAPSHOT_WAIT: Duration = Duration::from_secs(30);
 const CLOCK_WAIT: Duration = Duration::from_millis(500);
 /// Longest life of a join token, seconds.
 const TOKEN_LIFE_MAX_S: u64 = 86_400;
-/// How long a node that is about to be removed may take to answer, and after how much more its leader has noticed a silence.
-const PROBE_WAIT: std::time::Duration = std::time::Duration::from_secs(1);
-const SILENCE_NOTICED: std::time::Duration = std::time::Duration::from_millis(3_200);
-/// Most nodes that are removed at once.
-const REMOVED_MAX: usize = 16;
 
 pub(super) async fn status(state: &AdminState) -> Cluster {
     let handle = &state.cluster;
@@ -253,98 +247,6 @@ fn join_obstacle(members: &[KnownMember]) -> Option<String> {
              directory"
                 .to_owned(),
         ),
-    }
-}
-
-pub(super) async fn remove(
-    state: &AdminState,
-    caller: &Caller,
-    request: api::Remove,
-) -> Result<api::Done, AdminError> {
-    if !(1..=REMOVED_MAX).contains(&request.nodes.len()) {
-        return Err(bad(format!("name 1 to {REMOVED_MAX} nodes")));
-    }
-    if state.cluster.role() == Role::Voter {
-        prepare_removal(state, &request.nodes).await?;
-    }
-    let change = quorum::change(&state.cluster, async {
-        let status = state.cluster.status().await?;
-        let nodes = request.nodes.iter().map(|name| find(&status, name));
-        let nodes = nodes
-            .collect::<Result<_, _>>()
-            .map_err(ChangeError::refused)?;
-        state.cluster.operate(Operate::Remove { nodes }).await?;
-        Ok(ChangeResult::plain(()))
-    });
-    let target = request.nodes.join(" ");
-    audited(state, caller, "cluster.remove", Some(&target), change).await?;
-    Ok(api::Done {})
-}
-
-/// Saves the totals of usage that the named nodes have, if they answer.
-async fn prepare_removal(state: &AdminState, named: &[String]) -> Result<(), AdminError> {
-    let is_named = |member: &KnownMember| {
-        (named.iter()).any(|name| member.name == *name || names::id(member.node) == *name)
-    };
-    let mut leaving = state.cluster.members().await;
-    leaving.retain(is_named);
-    let nodes: Vec<_> = leaving.iter().map(|member| member.node).collect();
-    let mut failed = Vec::new();
-    if let Some(copies) = &state.usage {
-        failed = copies.save_from(&nodes).await;
-        // Of any other node, the last part tells which days it may have taken with it.
-        for node in failed
-            .iter()
-            .filter(|node| !copies.totals.has_part_of(**node))
-        {
-            if !super::ended::has_ended(&state.peers, *node).await {
-                copies
-                    .mark_incomplete(copies.totals.today())
-                    .await
-                    .map_err(conflict)?;
-            }
-        }
-    }
-    let may_answer = |member: &KnownMember| is_named(member) && member.reachable != Some(false);
-    if !super::fleet::are_heard(state, may_answer, PROBE_WAIT).await {
-        // The leader records whether it hears a node, and believes that for a while after the node was cut off.
-        tokio::time::sleep(SILENCE_NOTICED).await;
-        leaving.retain(|member| member.node == state.cluster.node());
-    }
-    let unsaved =
-        (leaving.iter()).find(|member| may_answer(member) && failed.contains(&member.node));
-    unsaved.map_or(Ok(()), |member| {
-        Err(conflict(format!(
-            "{} could not hand its totals of usage to a voter that stays: try again, or stop it and remove it at another voter",
-            names::member(member)
-        )))
-    })
-}
-
-/// A member by its id or its name.
-fn find(status: &wire::Status, text: &str) -> Result<NodeId, AdminError> {
-    let named = |m: &&wire::MemberStatus| m.name == text || names::id(m.node) == text;
-    let found: Vec<NodeId> = status
-        .members
-        .iter()
-        .filter(named)
-        .map(|m| m.node)
-        .collect();
-    match found[..] {
-        [one] => Ok(one),
-        // It may have been removed before. Then the cluster confirms the removal again.
-        [] => names::parse_id(text).ok_or_else(|| {
-            let why =
-                format!("there is no node `{text}` (any more): see `tollgate cluster status`");
-            (StatusCode::NOT_FOUND, why)
-        }),
-        _ => {
-            let ids: Vec<String> = found.into_iter().map(names::id).collect();
-            Err(conflict(format!(
-                "several nodes are called `{text}`: name one by its id, {}",
-                ids.join(" or ")
-            )))
-        }
     }
 }
 

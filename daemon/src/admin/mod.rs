@@ -56,6 +56,7 @@ mod reader;
 mod reload;
 mod remembered;
 mod remote;
+mod removals;
 mod replicas;
 pub mod restrictions;
 mod roster;

@@ -222,7 +222,8 @@ handlers! { state, caller, body;
 
     GetCluster as _ => cluster::status(state).await;
     NewToken as request => cluster::token(state, caller, request).await?;
-    Remove as request => cluster::remove(state, caller, request).await?;
+    Remove as request => super::removals::remove(state, caller, request).await?;
+    admin::members::CancelRemoval as request => super::removals::cancel(state, caller, request).await?;
     admin::members::Forget as request => super::departures::forget(state, caller, request).await?;
     admin::nodes::GetNode as request => super::nodes::report(state, request).await;
     admin::members::GetClock as _ => super::troubles::clock(state);

@@ -12,7 +12,9 @@ use anyhow::{Context as _, bail, ensure};
 use clap::ValueEnum;
 use proto::admin::troubles::Trouble;
 use proto::{
-    admin::members::{AcceptClock, Forget, GetCluster, NewToken, Remove, Snapped, Snapshot, Token},
+    admin::members::{
+        AcceptClock, CancelRemoval, Forget, GetCluster, NewToken, Remove, Snapped, Snapshot, Token,
+    },
     command::Role,
 };
 use std::{
@@ -91,7 +93,12 @@ enum Command {
         strict: bool,
     },
     /// Remove nodes from the cluster; their ids are never used again
+    ///
+    /// It is refused if the voters that can be reached would be no majority of those that remain.
     Remove {
+        /// Keep the nodes instead, if their removal is still pending
+        #[arg(long)]
+        cancel: bool,
         /// Names or ids, as `tollgate cluster status` shows them
         #[arg(required = true, value_name = "NODE")]
         nodes: Vec<String>,
@@ -174,7 +181,19 @@ pub fn run(args: ClusterArgs) -> anyhow::Result<ExitCode> {
                 cluster.problem.is_some() || !cluster.starting.is_empty() || is_troubled,
             )));
         }
-        Command::Remove { nodes } => {
+        Command::Remove {
+            nodes,
+            cancel: true,
+        } => {
+            let named = nodes.join(", ");
+            gateway.show(&CancelRemoval { nodes }, |_| {
+                format!("{named}: kept in the cluster\n")
+            })?;
+        }
+        Command::Remove {
+            nodes,
+            cancel: false,
+        } => {
             let named = nodes.join(", ");
             gateway.show(&Remove { nodes }, |_| {
                 format!(

@@ -18,8 +18,8 @@ use proto::{
     admin::{
         Counter, GetLimits, GetStatus, Limits, Reload, Status,
         members::{
-            AcceptClock, Cluster, Forget, GetCluster, Member, NewToken, OpenWindows, Remove,
-            Snapshot,
+            AcceptClock, CancelRemoval, Cluster, Forget, GetCluster, Member, NewToken, OpenWindows,
+            Remove, Snapshot,
         },
         troubles::{self, Trouble},
     },
@@ -41,6 +41,7 @@ pub(super) fn router() -> Router {
         .route("/cluster/backup", post(backup))
         .route("/cluster/token", post(token))
         .route("/cluster/remove", post(remove))
+        .route("/cluster/cancel-removal", post(cancel_removal))
         .route("/cluster/forget", post(forget))
         .route("/cluster/accept-clock", post(accept_clock))
 }
@@ -130,6 +131,9 @@ fn problems(visit: &Visit, state: &Cluster, status: &Status) -> Markup {
                 }) }
             }
         }
+        @for what in state.led.iter().flat_map(|led| &led.members).filter_map(Member::pending_removal).take(PROBLEMS_MAX) {
+            (ui::notice(Tone::Warn, html! { b { "A removal is pending: " } (ui::message(&what)) }))
+        }
         @for stray in state.led.iter().flat_map(|led| &led.strays).take(PROBLEMS_MAX).filter(|_| visit.may::<Forget>()) {
             div { (Confirm {
                 id: &format!("forget-{}", stray.node),
@@ -218,7 +222,10 @@ fn members(visit: &Visit, state: &Cluster, listing: &Listing) -> Markup {
                 td.wide.mono.muted { (ui::text(&member.address)) }
                 td.num { @if member.role == Role::Voter && !is_unheard(member) { (count(if member.leader { 0 } else { newest - member.matched })) } }
                 td.num.wide { @if let Some(ms) = member.clock_offset_ms { (format!("{ms:+} ms")) } }
-                td.num { @if visit.may::<Remove>() && all.len() > 1 && !member.leaving { (removal(visit, member)) } }
+                td.num {
+                    @if member.leaving { @if visit.may::<CancelRemoval>() { (cancellation(visit, member)) } }
+                    @else if visit.may::<Remove>() && all.len() > 1 { (removal(visit, member)) }
+                }
             }
         }
         // Without a leader, only what this node sees is known.
@@ -290,6 +297,15 @@ fn removal(visit: &Visit, member: &Member) -> Markup {
     }) }
 }
 
+fn cancellation(visit: &Visit, member: &Member) -> Markup {
+    html! {
+        form method="post" action=(visit.url("cluster/cancel-removal")) {
+            (visit.token()) (visit.return_here()) (hidden("node", &member.node))
+            button.button.small { "Cancel removal" span.unseen { " of " (ui::text(&member.name)) } }
+        }
+    }
+}
+
 fn leases(visit: &Visit, limits: &Limits) -> Markup {
     let holders = |counter: &Counter| {
         html! {
@@ -359,6 +375,12 @@ async fn remove(visit: Visit) -> Reply {
     let nodes = vec![visit.form::<ChosenNode>()?.node];
     let done = visit.call(Remove { nodes }).await;
     visit.go_back(done.map(|_| "The node is removed.".to_owned()))
+}
+
+async fn cancel_removal(visit: Visit) -> Reply {
+    let nodes = vec![visit.form::<ChosenNode>()?.node];
+    let done = visit.call(CancelRemoval { nodes }).await;
+    visit.go_back(done.map(|_| "The node stays in the cluster.".to_owned()))
 }
 
 async fn token(visit: Visit) -> Reply {

@@ -35,6 +35,7 @@ mod policy_form;
 mod policy_switches;
 mod quota;
 mod remote;
+mod removals;
 mod renewed_sessions;
 mod rolling;
 mod room;

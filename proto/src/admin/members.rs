@@ -111,6 +111,19 @@ pub struct Member {
     pub has_failing_disk: bool,
 }
 
+impl Member {
+    /// What becomes of a member that is leaving, and how to prevent that.
+    pub fn pending_removal(&self) -> Option<String> {
+        let name = &self.name;
+        self.leaving.then(|| {
+            format!(
+                "{name} is removed, and exits, as soon as most of the remaining voters are reachable \
+                 and any replacement has caught up. To keep it: `tollgate cluster remove --cancel {name}`"
+            )
+        })
+    }
+}
+
 /// A limit that nodes define differently.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Conflict {
@@ -154,6 +167,13 @@ impl std::fmt::Debug for Token {
 #[serde(deny_unknown_fields)]
 pub struct Remove {
     /// Names or ids. A name is refused if several nodes have it.
+    pub nodes: Vec<String>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct CancelRemoval {
+    /// Names or ids of nodes that are leaving.
     pub nodes: Vec<String>,
 }
 

@@ -215,6 +215,8 @@ fn problems(led: &Led) -> Vec<String> {
             names.join(" ")
         ));
     }
+    let pending = led.members.iter().filter_map(Member::pending_removal);
+    problems.extend(pending.map(|what| format!("REMOVAL PENDING: {what}.")));
     for stray in &led.strays {
         let name = &stray.name;
         problems.push(format!("{name} MAY STILL SERVE: it was removed at {} without hearing of that, and follows no stop. If it no longer runs: `tollgate cluster forget {name}`.", stray.removed));

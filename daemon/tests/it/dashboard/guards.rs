@@ -326,6 +326,7 @@ fn a_viewer_is_offered_no_change_and_cannot_make_one() {
         "cluster/backup",
         "cluster/token",
         "cluster/remove",
+        "cluster/cancel-removal",
         "cluster/accept-clock",
     ] {
         assert_eq!(viewer.post(path, &fields).status, 403, "{path}");
