@@ -3,7 +3,7 @@
 
 use crate::{config::Loaded, control::changes::Configuration, hash::sha256, lock, view::View};
 use proto::{control::Control, limit::HashKey};
-use serde_json::{Value, json};
+use serde_json::json;
 use std::{
     collections::BTreeMap,
     sync::{Arc, Mutex},
@@ -50,7 +50,7 @@ impl Digests {
                 Some(files) => Configuration::new(view, &files, Control::default()),
                 None => Configuration::of_view(view),
             };
-            digests(configuration, &key)
+            digests(&configuration, &key)
         });
         let made = made.await;
         lock(&self.last)
@@ -59,9 +59,9 @@ impl Digests {
     }
 }
 
-fn digests(configuration: Configuration, key: &[u8]) -> FileDigests {
-    let digest = |value: Value| {
-        let hash = sha256(&[key, value.to_string().as_bytes()].concat());
+fn digests(configuration: &Configuration, key: &[u8]) -> FileDigests {
+    let digest = |text: String| {
+        let hash = sha256(&[key, text.as_bytes()].concat());
         u64::from_le_bytes(hash.as_chunks().0[0])
     };
     let revision = configuration.view.revision;
@@ -72,7 +72,7 @@ fn digests(configuration: Configuration, key: &[u8]) -> FileDigests {
     FileDigests {
         revision,
         has_only_settings,
-        all: (!resources.is_empty()).then(|| digest(json!(resources))),
+        all: (!resources.is_empty()).then(|| digest(json!(resources).to_string())),
         resources,
     }
 }

@@ -67,6 +67,47 @@ fn every_voter_names_the_node_whose_files_differ_or_whose_reload_has_failed() {
     });
 }
 
+/// Each process orders a grant's servers and tokens in its own way.
+#[test]
+fn equal_files_have_one_digest_in_all_processes_and_another_hold_max_differs() {
+    let names = ["s", "t", "u", "v", "w", "x"];
+    let for_each = |value: serde_json::Value| -> serde_json::Value {
+        names.iter().map(|name| (*name, value.clone())).collect()
+    };
+    let grants = json!([
+        {
+            "id": "g", "token_sha256": [new_token().sha256, new_token().sha256],
+            "servers": for_each(json!("p")), "hold_max": "20s",
+        },
+        { "id": "of-set", "token_sha256": new_token().sha256, "access": "all" },
+    ]);
+    let nodes = four_patient(&format!(
+        "servers: {}\npolicies:\n{}\naccess: {{ all: {{ servers: {{ '*': p }} }} }}\ngrants: {grants}\n",
+        for_each(json!({ "url": "http://127.0.0.1:1/mcp" })),
+        allow()
+    ));
+    let digests = || {
+        let mut all = std::collections::BTreeSet::new();
+        for node in &nodes {
+            eventually("it has a digest", || {
+                digest(node.gate()).is_some_and(|digest| digest != "0")
+            });
+            all.insert(digest(node.gate()));
+        }
+        all.len()
+    };
+    assert_eq!(digests(), 1);
+
+    let path = nodes[3].gate().path("tollgate.yaml");
+    let text = fs::read_to_string(&path).unwrap();
+    fs::write(path, text.replace("20s", "30s")).unwrap();
+    done(nodes[3].gate(), "reload");
+    eventually("the difference is named", || {
+        told(&ask(nodes[0].gate(), &["cluster", "status"]))
+            .contains("grant g has one form on a, b, c, and another on d")
+    });
+}
+
 #[test]
 fn no_node_goes_back_to_a_session_that_another_has_renewed() {
     // While this is set, the first session is as good as lost, like that of a replica that is cut off.

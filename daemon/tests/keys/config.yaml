@@ -4,6 +4,21 @@ harmless: [
   .bounds.*_timeout, .bounds.call_life, .bounds.drain_delay, .bounds.list_wait, .bounds.upstream_idle,
   .cluster.backups*, .endpoints*, .audit.queue, .servers.*timeout, .servers.*list_ttl,
 ]
+not_compared: [
+  # Where a node runs, how large it is, and whom it informs.
+  .admin*, .approvals.dashboard, .approvals.notify*, .audit*, .bounds*, .data_dir, .hosts, .identity_secret*, .listeners*,
+  .log*, .origins, .reload_interval, .runtimes, .telemetry*,
+  # Its place in the cluster.
+  .cluster.admit*, .cluster.advertise, .cluster.backups*, .cluster.commands_from_cluster, .cluster.data_dir,
+  .cluster.freshness_max, .cluster.join*, .cluster.listen, .cluster.name, .cluster.remove_clients_after, .cluster.role,
+  # The paths, secrets and sizes of its machine.
+  "*.ca_file", "*.client_secret*", "*.proxy", .auth.jwks, .auth.vault_key*, .servers.calls, .servers.cert_file,
+  .servers.client_key_file, .servers.cpu, .servers.dir, .servers.files, .servers.key_file, .servers.memory,
+  .servers.processes_max, .servers.user*, "*.headers.env", "*.headers.file", "*.headers.prefix", "*.headers.sealed",
+  .servers.env.*,
+  # These decide no call.
+  .grants.label, .grants.moved,
+]
 # Only a stored grant has `replaces`, `rank`, `extends`, `lifts` or `moved: true`.
 fixed: [Grant.replaces, Grant.rank, Grant.extends, Grant.lifts]
 values:

@@ -252,7 +252,7 @@ impl Configuration {
             keys: _,
             terms:
                 GrantTerms {
-                    hold_max: _,
+                    hold_max,
                     restricts,
                     budget: _,
                     exception,
@@ -270,6 +270,7 @@ impl Configuration {
             "revoked": revoked,
             "unusable": barred,
             "expires": null,
+            "hold_max": hold_max.map(HumanDuration),
         });
         served["servers"] = Value::from_iter(policies);
         if let Some(budget) = raw::Budget::of(&grant.terms) {
@@ -287,7 +288,8 @@ impl Configuration {
         if let Some(who) = who {
             served["who"] = who.to_value();
             served["expires"] = json!(expires_ms.map(rfc3339));
-            served["unusable_servers"] = unresolved.iter().map(|name| &**name).collect();
+            let unusable: BTreeSet<&str> = unresolved.iter().map(|name| &**name).collect();
+            served["unusable_servers"] = json!(unusable);
         } else {
             served["tokens"] = (entries.iter())
                 .filter(|(_, own)| (own.revoked, own.barred) == (*revoked, *barred))
@@ -356,7 +358,7 @@ fn merged(documents: impl Iterator<Item = Value>) -> Value {
 }
 
 /// Removes the value at a path with dots.
-fn take(document: &mut Value, path: &str) -> Option<Value> {
+pub(super) fn take(document: &mut Value, path: &str) -> Option<Value> {
     match path.split_once('.') {
         Some((key, rest)) => take(document.get_mut(key)?, rest),
         None => document.as_object_mut()?.remove(path),

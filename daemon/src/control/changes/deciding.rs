@@ -1,9 +1,10 @@
 //! What in a node's files decides calls, in the form in which nodes compare it.
 //!
 //! It is all that a [`Configuration`] describes, except for what the two lists here leave out. So a
-//! key that is added to the configuration is compared without a change here.
+//! key that is added to the configuration is compared without a change here. The test in
+//! `cli/check/every_key` names a key that is not, and that is not listed as left out.
 
-use super::configuration::{Configuration, Part};
+use super::configuration::{Configuration, Part, take};
 use crate::view::{DefinedIn, Server, Transport};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
@@ -46,8 +47,8 @@ const KEYS_OF_MACHINE: [&str; 16] = [
 ];
 
 impl Configuration {
-    /// A name and a document for each part of the files but the settings, made one at a time.
-    pub(crate) fn deciding_resources(&self) -> impl Iterator<Item = (String, Value)> {
+    /// A name and a text for each part of the files but the settings, made one at a time.
+    pub(crate) fn deciding_resources(&self) -> impl Iterator<Item = (String, String)> {
         let view = &self.view;
         let of_files = view
             .grants
@@ -62,8 +63,10 @@ impl Configuration {
             (order.len() > 1).then(|| ("the order of people's grants".to_owned(), json!(order)));
         let resources = self.parts().filter_map(move |(part, name)| {
             let document = match part {
-                Part::Grant if grants.contains(name) => self.document(part, name)?,
-                Part::Access => self.document(part, name)?,
+                Part::Grant if grants.contains(name) => {
+                    in_order(self.document(part, name)?, "patterns")
+                }
+                Part::Access => in_order(self.document(part, name)?, "servers"),
                 Part::Server => {
                     let server = (view.servers.get(name))
                         .filter(|server| server.origin == DefinedIn::File)?;
@@ -71,7 +74,7 @@ impl Configuration {
                     for key in ["url", "command", "args"] {
                         written.as_object_mut()?.remove(key);
                     }
-                    json!([written, destination(server)])
+                    json!([in_order(written, "prices"), destination(server)])
                 }
                 Part::Grant | Part::Person | Part::Settings => return None,
             };
@@ -88,14 +91,18 @@ impl Configuration {
                 json!(format!("{:?}", view.baseline)),
             )
         });
-        resources.chain(order).chain(policies).chain(baseline)
+        let all = resources.chain(order).chain(policies).chain(baseline);
+        all.map(|(name, document)| (name, canonical(document)))
     }
 
     /// The same for each setting.
-    pub(crate) fn deciding_settings(self) -> impl Iterator<Item = (String, Value)> {
-        let written = self.without(SETTINGS_OF_NODE).document(Part::Settings, "");
+    pub(crate) fn deciding_settings(&self) -> impl Iterator<Item = (String, String)> {
+        let mut written = self.document(Part::Settings, "").unwrap_or_default();
+        for key in SETTINGS_OF_NODE {
+            take(&mut written, key);
+        }
         let mut settings = match written {
-            Some(Value::Object(settings)) => settings,
+            Value::Object(settings) => settings,
             _ => Default::default(),
         };
         // The other keys of `cluster` give a node its place.
@@ -117,8 +124,25 @@ impl Configuration {
             });
         settings
             .filter(|(_, value)| !value.is_null() && *value != json!({}))
-            .map(|(key, value)| (format!("the setting {key}"), value))
+            .map(|(key, value)| (format!("the setting {key}"), canonical(value)))
     }
+}
+
+/// A text that does not depend on the order of keys. Some come from hash maps, whose order differs
+/// between processes.
+fn canonical(mut document: Value) -> String {
+    document.sort_all_objects();
+    document.to_string()
+}
+
+/// Turns the patterns under this key into a list, since their order can decide between them.
+fn in_order(mut document: Value, key: &str) -> Value {
+    if let Some(patterns) = document.get_mut(key)
+        && let Value::Object(entries) = patterns
+    {
+        *patterns = entries.iter().map(|entry| json!(entry)).collect();
+    }
+    document
 }
 
 /// Its URL or command with variables filled in, since nodes with equal files may differ in those.

@@ -30,7 +30,7 @@ const OF_PATIENCE: [&str; 10] = [
 fn is_without_effect(part: Part, path: &[&str]) -> bool {
     matches!(
         (part, path),
-        (Part::Grant, ["label" | "applied" | "hold_max"])
+        (Part::Grant, ["label" | "applied"])
             | (
                 Part::Settings,
                 ["log" | "runtimes" | "telemetry" | "reload_interval", ..]
@@ -352,6 +352,8 @@ fn is_harmless(part: Part, key: &ChangedKey<'_>) -> bool {
         }
         (Part::Settings, ["cluster", "commands_from_cluster"]) => key.is == Some(&json!(false)),
         (Part::Settings, ["cluster", "backups", ..]) => key.is.is_some_and(|own| !own.is_null()),
+        // However long a call waits, it runs only with an approval.
+        (Part::Grant, ["hold_max"]) => true,
         (Part::Grant, ["budget"]) | (Part::Server, ["prices"]) if key.was.is_none() => true,
         (Part::Grant, ["budget", "max" | "per_person"]) => {
             let [was, is] = [key.was, key.is].map(|own| own.and_then(Value::as_f64));

@@ -26,7 +26,15 @@ fn shows_values(part: Part, path: &[&str]) -> bool {
         ) | (
             Part::Grant,
             [
-                "who" | "client" | "expires" | "revoked" | "rank" | "budget" | "extends" | "lifts",
+                "who"
+                    | "client"
+                    | "expires"
+                    | "revoked"
+                    | "rank"
+                    | "budget"
+                    | "extends"
+                    | "lifts"
+                    | "hold_max",
                 ..
             ]
         ) | (Part::Server, ["pin" | "state" | "roots" | "transport"])

@@ -41,6 +41,32 @@ fn what_only_takes_access_from_a_token_is_harmless() {
 }
 
 #[test]
+fn a_new_hold_max_is_named_and_allows_no_more() {
+    assert_eq!(
+        after(|new| new["grants"][0]["hold_max"] = json!("20s")),
+        [r#"grant g: `hold_max` changes from nothing to "20s""#]
+    );
+}
+
+#[test]
+fn nodes_compare_the_order_of_patterns_and_not_that_of_other_keys() {
+    let compared = |grant: Value, set: Value| {
+        let files = configuration(|document| {
+            document["grants"][0]["servers"] = grant.clone();
+            document["access"]["a"]["servers"] = set.clone();
+        });
+        files.deciding_resources().collect::<Vec<_>>()
+    };
+    let (grant, set) = (
+        json!({ "s": "p", "t": "p" }),
+        json!({ "s*": "p", "*s": null }),
+    );
+    let usual = compared(grant.clone(), set.clone());
+    assert_eq!(usual, compared(json!({ "t": "p", "s": "p" }), set));
+    assert_ne!(usual, compared(grant, json!({ "*s": null, "s*": "p" })));
+}
+
+#[test]
 fn a_setting_is_harmless_only_in_the_direction_that_admits_nothing_more() {
     let with = |key: &str, value: &Value| configuration(|own| own[key] = value.clone());
     let kept = |keep| json!({ "sink": { "file": { "path": "a", "keep": keep } } });

@@ -2,7 +2,9 @@
 //! `check --strict --against` does. Whenever a call passes only afterwards, the check must fail.
 //!
 //! Most keys decide no call here. So some change of every key must fail the check too, unless the
-//! key is listed as harmless. The documents and these lists are in `daemon/tests/keys/`.
+//! key is listed as harmless. Likewise, some change of every key of a configuration must change
+//! what nodes compare, unless the key is listed as left out, and the check must name such a change.
+//! The documents and these lists are in `daemon/tests/keys/`.
 
 mod calls;
 mod edits;
@@ -11,6 +13,7 @@ use super::{Checked, Findings, against, report_config, report_policy};
 use crate::{
     cli::schema::{self, SchemaFile},
     config,
+    control::changes,
 };
 use proto::{doc, policy::Glob};
 use serde::Deserialize;
@@ -28,6 +31,9 @@ const SECRET: &str = "hush";
 struct Samples {
     /// Patterns for the paths of keys that no decision depends on.
     harmless: Vec<String>,
+    /// Patterns for the paths of keys in which nodes may differ.
+    #[serde(default)]
+    not_compared: Vec<String>,
     /// The keys whose every change is an error, each as `Type.key`.
     fixed: BTreeSet<String>,
     /// Values for keys with these names, where the schema suggests none.
@@ -42,6 +48,10 @@ struct Outcome {
     changed: BTreeSet<String>,
     /// For each path, whether any change has failed the check.
     reported: BTreeMap<String, bool>,
+    /// The paths of which some change has changed what nodes compare.
+    compared: BTreeSet<String>,
+    /// The paths of which the check has named some change.
+    named: BTreeSet<String>,
     /// How many changes have let a call pass.
     openings: usize,
     faults: Vec<String>,
@@ -58,6 +68,14 @@ impl Outcome {
             assert!(!said.contains(SECRET), "a secret is shown: {said}");
             fails
         });
+        if compared_by_nodes(original) != compared_by_nodes(edited) {
+            self.compared.insert(edit.path.clone());
+        }
+        if let Some((old, new)) = original.served.as_ref().zip(edited.served.as_ref())
+            && !changes::compare_with_policies(old, new).is_empty()
+        {
+            self.named.insert(edit.path.clone());
+        }
         self.changed.insert(edit.key.clone());
         *self.reported.entry(edit.path.clone()).or_default() |= fails.contains(&true);
         // No call could contradict the check then, and calls take most of the time.
@@ -76,6 +94,20 @@ impl Outcome {
             }
         }
     }
+}
+
+/// The texts from which a node makes the digests of its files.
+fn compared_by_nodes(checked: &Checked) -> BTreeMap<String, String> {
+    let served = checked.served.iter();
+    served
+        .flat_map(|files| files.deciding_resources().chain(files.deciding_settings()))
+        .collect()
+}
+
+fn is_listed(patterns: &[String], path: &str) -> bool {
+    patterns
+        .iter()
+        .any(|pattern| Glob::new(pattern).matches(path))
 }
 
 fn read(file: SchemaFile, path: &Path, document: &Value) -> Result<Checked, Value> {
@@ -104,14 +136,21 @@ fn faults(file: SchemaFile) -> Vec<String> {
         root: &serde_json::from_slice(file.1.as_bytes()).unwrap(),
         values: &samples.values,
     };
+    let must_be_compared =
+        |path: &str| file.0 == schema::CONFIG.0 && !is_listed(&samples.not_compared, path);
     let mut outcome = Outcome::default();
     for document in &samples.documents {
         let original = read(file, &path, document).unwrap_or_else(|why| panic!("{why:#}"));
+        // Each reading has hash maps with seeds of their own.
+        let again = read(file, &path, document).unwrap();
+        assert_eq!(compared_by_nodes(&original), compared_by_nodes(&again));
         let passed = calls::passing(&original);
         for edit in schema.edits(document) {
             // Most documents lack most keys. To add each to all of them would take minutes.
             let is_added = document.pointer(&edit.pointer).is_none();
-            if is_added && outcome.reported.get(&edit.path) == Some(&true) {
+            let is_settled = outcome.reported.get(&edit.path) == Some(&true)
+                && (outcome.compared.contains(&edit.path) || !must_be_compared(&edit.path));
+            if is_added && is_settled {
                 continue;
             }
             if let Ok(edited) = read(file, &path, &edit.applied_to(document)) {
@@ -127,12 +166,15 @@ fn faults(file: SchemaFile) -> Vec<String> {
         ));
     }
     for (key, is_reported) in outcome.reported {
-        if !is_reported
-            && !samples
-                .harmless
-                .iter()
-                .any(|own| Glob::new(own).matches(&key))
-        {
+        if must_be_compared(&key) && !outcome.compared.contains(&key) {
+            faults.push(format!(
+                "no change of {key} changes a digest, and it is not `not_compared`"
+            ));
+        }
+        if must_be_compared(&key) && !outcome.named.contains(&key) {
+            faults.push(format!("the check names no change of {key}"));
+        }
+        if !is_reported && !is_listed(&samples.harmless, &key) {
             faults.push(format!(
                 "no change of {key} fails the check, and it is not `harmless`"
             ));
