@@ -54,7 +54,7 @@ pub struct ImportArgs {
     #[arg(long, value_enum)]
     client: Option<App>,
     /// Directory for tollgate.yaml, secrets/ and audit/, or with --wrap for policies/
-    /// [default: this one, or ~/.config/tollgate if a file server may open this one]
+    /// [default: this one if it has a tollgate.yaml, or else ~/.config/tollgate]
     #[arg(long, value_name = "DIR")]
     out: Option<PathBuf>,
     /// `out`, or the directory that is chosen in its place.

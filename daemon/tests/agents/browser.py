@@ -61,7 +61,7 @@ def logins(stage: Stage, route: Route, client: str) -> None:
 def imported_logins(stage: Stage) -> None:
     program, *arguments = stage.confined(peers.playwright(stage.folder, "--isolated"))
     (stage.folder / ".mcp.json").write_text(json.dumps({"mcpServers": {"playwright": {"command": program, "args": arguments}}}))
-    entry = json.loads(stage.output(stage.tollgate, "import", ".mcp.json"))["mcpServers"]["playwright"]
+    entry = json.loads(stage.output(stage.tollgate, "import", ".mcp.json", "--out", stage.folder))["mcpServers"]["playwright"]
     port = free_port()
     stage.serve_imported(port, f'listeners: [{{address: "127.0.0.1:{port}"}}]')
     url = f"http://127.0.0.1:{port}" + urlsplit(entry["url"]).path

@@ -72,7 +72,7 @@ fn names_from_servers_and_files_drive_no_terminal_and_forge_no_line() {
         &["check", "section.json"],
         &["serve", "--config", "section.json"],
         &["wrap", "--policy", "key.json", "--", "cat"],
-        &["import", "--wrap", "--write", "client.json"],
+        &["import", "--wrap", "--write", "--out", ".", "client.json"],
     ] {
         is_text(&printed(dir.path(), arguments, "").concat());
     }

@@ -1,46 +1,66 @@
 //! Chooses the directory of an import without `--out`, so that no agent can rewrite its own policy.
 
-use super::{ImportArgs, document::Document, names, plan, setup::CONFIG, wrap};
+use super::{
+    ImportArgs,
+    document::Document,
+    names, plan, quoted, read,
+    setup::{self, CONFIG},
+};
 use crate::{hash::fingerprint, protect::config_folder};
-use anyhow::bail;
-use std::path::PathBuf;
+use anyhow::{Context as _, bail, ensure};
+use proto::doc;
+use serde_json::Value;
+use std::path::{Path, PathBuf};
 
-/// The working directory, unless an imported server can open that or an earlier import has avoided
-/// it. Each place is tried by a plan that is not carried out.
+/// The working directory if it has a configuration, and otherwise the user's folder. A plan that is
+/// not carried out shows whether a server is given that folder.
 pub(super) fn choose(args: &mut ImportArgs, file: &Document) -> anyhow::Result<PathBuf> {
     let here = PathBuf::from(".");
-    if args.undo || !args.wrap && here.join(CONFIG).exists() {
+    if !args.wrap && here.join(CONFIG).exists() {
         return Ok(here);
     }
-    // The `policies` in the user's directory itself are those of `protect`.
-    let of_user = config_folder().map(|folder| {
-        if args.wrap {
-            folder.join("wrap").join(folder_name(file))
-        } else {
-            folder
-        }
-    });
-    let has_config = of_user
-        .as_ref()
-        .is_ok_and(|folder| folder.join(CONFIG).exists());
-    let is_continued = has_config && file.imported().next().is_some();
-    let first = (!is_continued).then(|| here.clone());
-    let mut exposed = String::new();
-    for place in first.into_iter().chain(of_user) {
-        args.folder.clone_from(&place);
-        let mut plan = plan::make(args, file)?;
-        // A client's roots name the folder in which its user works.
-        let is_root = place == here && file.origin.app.client().may_send_roots;
-        let mut entries = plan.entries.iter();
-        match plan.exposures.pop() {
-            Some(warning) => exposed = warning,
-            None if is_root && entries.any(|(entry, _)| wrap::opens_folders(file, entry)) => {
-                exposed = "a server may open the client's roots, and so this directory".to_owned();
-            }
-            None => return Ok(place),
-        }
+    if args.undo {
+        return Ok(config_folder().unwrap_or(here));
     }
-    bail!("nothing was changed: name a directory that no server is given with --out\n{exposed}")
+    let mut folder = config_folder().context("nothing was changed: name a directory with --out")?;
+    if args.wrap {
+        // The `policies` in the user's directory itself are those of `protect`.
+        folder.extend(["wrap", &folder_name(file)]);
+    }
+    ensure!(
+        !args.force || !has_other_grants(&folder, file)?,
+        "nothing was changed: --force would also end the grants that other files have in {}. If that is meant, add \
+         --out {}",
+        folder.join(CONFIG).display(),
+        quoted(&folder)
+    );
+    args.folder.clone_from(&folder);
+    if let Some(exposed) = plan::make(args, file)?.exposures.pop() {
+        bail!(
+            "nothing was changed: name a directory that no server is given with --out\n{exposed}"
+        );
+    }
+    Ok(folder)
+}
+
+/// Whether the configuration that all projects share has a grant for no entry of this file.
+fn has_other_grants(folder: &Path, file: &Document) -> anyhow::Result<bool> {
+    let Some(text) = read(&folder.join(CONFIG))? else {
+        return Ok(false);
+    };
+    // Nothing says whose grants a configuration has that cannot be read.
+    let Some(config) = doc::parse(&text)
+        .ok()
+        .and_then(|root| doc::from_node::<Value>(&root).ok())
+    else {
+        return Ok(true);
+    };
+    let entries = file.entries.iter();
+    let labels: Vec<_> = entries
+        .map(|entry| setup::label(&file.path, &entry.title()))
+        .collect();
+    let mut grants = config["grants"].as_array().into_iter().flatten();
+    Ok(grants.any(|grant| !labels.iter().any(|label| grant["label"] == *label)))
 }
 
 /// Each client's file gets a folder of its own, since two projects may use one name for two servers.

@@ -262,6 +262,7 @@ impl<'a> Plan<'a> {
         program: &str,
     ) -> anyhow::Result<()> {
         let folder = absolute(&args.folder)?.join("policies");
+        let here = absolute("policies")?;
         for &entry in new {
             let line = wrap::command(entry).and_then(|line| {
                 obstacles::check(file.origin.app, entry, Mediator::Wrap).map(|()| line)
@@ -277,8 +278,12 @@ impl<'a> Plan<'a> {
             let named = policies.get(&*entry.keys).map(|path| (*path).to_owned());
             let named = named.or(line.policy.clone());
             let is_own = named.is_none();
+            let is_here = args.out.is_none()
+                && !wrap::has_policy(file, entry, &line, &folder)
+                && wrap::has_policy(file, entry, &line, &here);
+            let folder = if is_here { &here } else { &folder };
             let policy =
-                named.unwrap_or_else(|| wrap::own_policy(entry, &folder, &mut self.changes));
+                named.unwrap_or_else(|| wrap::own_policy(entry, folder, &mut self.changes));
             let warnings = wrap::warnings(file, entry, &line, &policy);
             if is_own {
                 self.exposures.extend_from_slice(&warnings);

@@ -12,7 +12,7 @@ use super::{
 use crate::{cli::exposure, config, hash::fingerprint};
 use anyhow::{Context as _, ensure};
 use serde_json::{Value, json};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 /// The command of an entry; an error says why it cannot be wrapped.
 pub(super) fn command(entry: &Entry) -> anyhow::Result<CommandLine> {
@@ -69,28 +69,30 @@ pub(super) fn warnings(
         .collect()
 }
 
-/// Whether an entry's command looks like a file server: it is given a folder, or has the name of
-/// the official one, which needs no argument.
-pub(super) fn opens_folders(file: &Document, entry: &Entry) -> bool {
-    let Ok(line) = CommandLine::of(&entry.value) else {
-        return false;
-    };
-    let project = file.project(entry).unwrap_or(&file.origin.base);
-    let is_folder = |word| exposure::folder(Path::new(&word), Some(project)).is_some();
-    let mut words = line.args.iter().chain([&line.program]);
-    words.any(|word| word.contains("filesystem"))
-        || filled_in(file, entry, &line.args)
-            .into_iter()
-            .any(is_folder)
-}
-
-/// The path of a wrapped server's policy in `folder`, which is made if there is none.
-pub(super) fn own_policy(entry: &Entry, folder: &Path, changes: &mut Changes) -> String {
+/// The path of a wrapped server's policy in `folder`.
+fn policy_path(entry: &Entry, folder: &Path) -> PathBuf {
     let mut name = names::plain(&entry.name, "_-", 60);
     if name != entry.title() {
         name = format!("{name}-{}", fingerprint(&entry.title()));
     }
-    let path = folder.join(name + ".yaml");
+    folder.join(name + ".yaml")
+}
+
+/// Whether `folder` has a policy for this entry that its command is not given. A new one, which
+/// allows every tool, must not take the place of rules that the user has written there.
+pub(super) fn has_policy(
+    file: &Document,
+    entry: &Entry,
+    line: &CommandLine,
+    folder: &Path,
+) -> bool {
+    let path = policy_path(entry, folder);
+    path.exists() && warnings(file, entry, line, &path.display().to_string()).is_empty()
+}
+
+/// The path of a wrapped server's policy in `folder`, which is made if there is none.
+pub(super) fn own_policy(entry: &Entry, folder: &Path, changes: &mut Changes) -> String {
+    let path = policy_path(entry, folder);
     let shown = path.display().to_string();
     if path.exists() {
         changes.said.push(format!(

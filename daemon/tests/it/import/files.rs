@@ -181,11 +181,11 @@ fn without_out_a_new_policy_goes_where_no_imported_server_can_write_it() {
         )
     };
     for (options, written) in [(&[][..], "tollgate.yaml"), (&["--wrap"], "wrap/app-")] {
-        // The server is given another folder, but may follow the client's roots.
-        let project = serving("docs");
-        project.write("app/docs/file", "");
+        // Nothing shows that this server opens files, but an editor or the client itself may.
+        let project = serving("--verbose");
         assert!(import(&project, options).0);
         assert!(!project.holds("app", "default"));
+        assert!(project.holds("home/.config/tollgate", "default"));
 
         let project = serving(".");
         let (is_done, said) = import(&project, options);
@@ -202,4 +202,58 @@ fn without_out_a_new_policy_goes_where_no_imported_server_can_write_it() {
         assert!(!is_done && said.contains("--out"), "{said}");
         assert_eq!(project.contents(), before);
     }
+}
+
+/// Runs `import --write` in this folder, and returns what it has printed.
+fn import_in(project: &Project, folder: &str, options: &[&str]) -> Result<String, String> {
+    let mut command = project.command(tollgate_binary());
+    command.current_dir(project.path(folder)).arg("import");
+    command.args((!options.contains(&"--undo")).then_some("--write"));
+    let output = command.args(options).output().unwrap();
+    let said = support::told(&output);
+    if output.status.success() {
+        Ok(said)
+    } else {
+        Err(said)
+    }
+}
+
+#[test]
+fn projects_share_the_users_folder_and_none_overwrites_it_unasked() {
+    let project = Project::of("app/.mcp.json", json!({ "a": with_secret() }));
+    project.write("shop/.mcp.json", &project.read("app/.mcp.json"));
+    let config = "home/.config/tollgate/tollgate.yaml";
+    import_in(&project, "app", &[]).unwrap();
+    assert!(project.holds("home/.config/tollgate/secrets", "hunter2"));
+    assert!(!project.holds("app", "hunter2"));
+    import_in(&project, "app", &["--undo"]).unwrap();
+    import_in(&project, "app", &["--force"]).unwrap();
+
+    let before = project.contents();
+    let refusal = import_in(&project, "shop", &["--force"]).unwrap_err();
+    assert_says(&refusal, "If that is meant, add --out");
+    assert_eq!(project.contents(), before);
+    import_in(&project, "shop", &[]).unwrap();
+    assert_eq!(project.json(config)["grants"].as_array().unwrap().len(), 2);
+    import_in(&project, "shop", &["--undo"]).unwrap();
+    let grants = &project.json(config)["grants"];
+    assert!(grants[0]["revoked"].is_null() && grants[1]["revoked"] == true);
+}
+
+#[test]
+fn an_import_goes_on_using_a_configuration_or_a_policy_in_the_working_directory() {
+    let entries = json!({ "a": with_secret(), "b": with_secret() });
+    let project = Project::of("app/.mcp.json", entries.clone());
+    import_in(&project, "app", &["--out", ".", "--skip", "b"]).unwrap();
+    import_in(&project, "app", &[]).unwrap();
+    assert!(project.json("app/tollgate.yaml")["servers"]["b"].is_object());
+    assert!(!project.holds("home/.config", ""));
+
+    let project = Project::of("app/.mcp.json", entries);
+    project.write("app/policies/a.yaml", "{ version: '1', default: deny }");
+    import_in(&project, "app", &["--wrap"]).unwrap();
+    let entries = &project.json("app/.mcp.json")["mcpServers"];
+    assert_eq!(entries["a"]["args"][2], project.path("app/policies/a.yaml"));
+    let new = entries["b"]["args"][2].as_str().unwrap();
+    assert!(new.starts_with(&project.path("home/.config/tollgate/wrap")));
 }

@@ -233,7 +233,7 @@ fn a_server_gets_the_certificate_of_claude_code_or_its_entry_stays() {
     laptop.start_entry("home/shop", &protected).initialized();
 
     let laptop = rewritten_by("import .mcp.json --write");
-    let server = &laptop.json("home/shop/tollgate.yaml")["servers"]["demo"];
+    let server = &laptop.json("home/.config/tollgate/tollgate.yaml")["servers"]["demo"];
     assert_eq!(server["cert_file"], json!(client.cert));
     assert_eq!(server["key_file"], json!(client.key));
 }

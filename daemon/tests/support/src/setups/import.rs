@@ -56,7 +56,8 @@ impl Project {
         command
     }
 
-    /// Its standard error, as an error if it failed.
+    /// Its standard error, as an error if it failed. Unless the arguments have `--out`, the
+    /// gateway's files are those in the project's own folder.
     pub fn import(&self, arguments: &[&str]) -> Result<String, String> {
         self.import_with(&[], arguments)
     }
@@ -64,6 +65,9 @@ impl Project {
     pub fn import_with(&self, env: &[(&str, &str)], arguments: &[&str]) -> Result<String, String> {
         let mut command = self.command(tollgate_binary());
         command.arg("import").args(arguments);
+        if !arguments.contains(&"--out") && !arguments.contains(&"--undo") {
+            command.args(["--out", "."]);
+        }
         let output = command.envs(env.iter().copied()).output().unwrap();
         let said = String::from_utf8(output.stderr).unwrap();
         if output.status.success() {
