@@ -262,9 +262,9 @@ impl Driver {
                 }
                 DriverRequest::Snapshot {
                     path,
-                    totals,
+                    attachments,
                     reply,
-                } => self.export(path, totals, reply),
+                } => self.export(path, attachments, reply),
                 // Requests queued after a shutdown end as unreachable.
                 DriverRequest::Shutdown { reply } => return Next::Stop(Some(reply)),
             }
@@ -696,7 +696,7 @@ impl Driver {
     fn export(
         &mut self,
         path: PathBuf,
-        totals: snapshot_file::Totals,
+        attachments: snapshot_file::Attachments,
         reply: oneshot::Sender<Result<u64, String>>,
     ) {
         let Some(voter) = &mut self.voter else {
@@ -710,7 +710,7 @@ impl Driver {
         let _ = voter.states.queue(Job::Export {
             image,
             secret: self.shared.info.secret.0,
-            totals,
+            attachments,
             path,
             reply,
         });

@@ -387,12 +387,12 @@ impl Handle {
         let _ = local.wait_for(|local| local.awaited.is_none()).await;
     }
 
-    /// Writes the machine's present state and the totals to a new file, and returns the state's
-    /// index (voters only).
+    /// Writes the machine's present state and the attachments to a new file, and returns the
+    /// state's index (voters only).
     pub async fn snapshot_to(
         &self,
         path: PathBuf,
-        totals: crate::snapshot_file::Totals,
+        attachments: crate::snapshot_file::Attachments,
     ) -> Result<u64, String> {
         let (reply, response) = oneshot::channel();
         let driver = self
@@ -402,7 +402,7 @@ impl Handle {
         driver
             .send(DriverRequest::Snapshot {
                 path,
-                totals,
+                attachments,
                 reply,
             })
             .await

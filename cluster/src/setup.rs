@@ -35,6 +35,7 @@ use proto::{
     command::{NodeId, Role},
     limit::ledger::Bounds,
     time::Now,
+    vault::SECRETS_KEY,
 };
 use raft::eraftpb::EntryType;
 use std::{
@@ -60,6 +61,11 @@ pub enum SetupError {
     Taken { path: PathBuf, node: String },
     #[error("{path} has no voter's data", path = .0.display())]
     Nothing(PathBuf),
+    #[error(
+        "{path} is another key than the one in this backup: move it away, and restore again",
+        path = .0.display()
+    )]
+    OtherSecretsKey(PathBuf),
     #[error("certificates: {0}")]
     Tls(#[from] tls::TlsError),
     #[error(transparent)]
@@ -336,6 +342,9 @@ pub fn restore_from(
     let bytes = &mut &backup.bytes[..];
     let (machine, about) = snapshot_file::load_from(bytes, bounds).map_err(state)?;
     let totals = snapshot_file::load_totals(bytes, &about).map_err(state)?;
+    if let Some(key) = snapshot_file::load_secrets_key(bytes, &about).map_err(state)? {
+        restore_secrets_key(&data, &key)?;
+    }
     write_first_state(&data, machine, about.secret, change, now)?;
     let mut identity = Identity::new_cluster(name, address.unwrap_or_default());
     if let Some(secret) = about.secret {
@@ -346,6 +355,19 @@ pub fn restore_from(
     }
     data.save(&identity)?;
     Ok((identity, totals))
+}
+
+/// A key that the directory has already is never replaced, since it may be the only copy.
+fn restore_secrets_key(data: &DataDir, key: &[u8]) -> Result<(), SetupError> {
+    let path = data.path(SECRETS_KEY);
+    match fs::read(&path) {
+        Ok(found) if found.trim_ascii() == key.trim_ascii() => Ok(()),
+        Ok(_) => Err(SetupError::OtherSecretsKey(path)),
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
+            Ok(atomic_file::write(&path, key).map_err(disk::at(&path))?)
+        }
+        Err(error) => Err(disk::at(&path)(error).into()),
+    }
 }
 
 /// Stores the state with which a new cluster begins. `change` is in it before anybody is served.

@@ -8,8 +8,10 @@
 //! written under another name, synced and renamed. A snapshot made by the operator also contains the identity secret,
 //! without which its counters could not be matched to callers. Such a file is as secret as the data directory.
 //! It goes on with a second section of the same form, which begins with "TGUSAGE1" and has a chunk
-//! for each part of the totals of usage. A release that does not know that section reads the first
-//! one alone.
+//! for each part of the totals of usage. If the node has a `secrets.key`, a third section,
+//! "TGSEALS1", has that file as its only chunk. A release that does not know a section stops
+//! reading before it. The states beside the log, and those sent to other voters, have only the
+//! first section.
 
 use crate::{
     error::{Newer, OpenError},
@@ -31,6 +33,8 @@ pub const MAGIC: &[u8; 8] = b"TGSTATE1";
 const CHUNK_BYTES_MAX: usize = 16 << 20;
 pub const TOTALS_MAGIC: &[u8; 8] = b"TGUSAGE1";
 const TOTALS_CHUNK_BYTES_MAX: usize = 128 << 20;
+pub const SECRETS_KEY_MAGIC: &[u8; 8] = b"TGSEALS1";
+const SECRETS_KEY_BYTES_MAX: usize = 128 << 10;
 const BUFFER_BYTES: usize = 256 << 10;
 const ENDING: &str = "state";
 
@@ -44,10 +48,23 @@ pub struct SnapshotInfo {
     /// The section with the totals follows.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     has_totals: bool,
+    /// The section with `secrets.key` follows that.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    has_secrets_key: bool,
 }
 
 /// The parts of the totals of usage, which are opaque here. None is empty.
 pub type Totals = Box<dyn Iterator<Item = Vec<u8>> + Send>;
+
+/// Returns the content of `secrets.key`, if a backup is to have one.
+pub type ReadSecretsKey = Box<dyn FnOnce() -> io::Result<Option<Vec<u8>>> + Send>;
+
+/// What a backup has beside the machine's state.
+pub struct Attachments {
+    pub totals: Totals,
+    /// It is called after the state is taken, so that it finds every key which the state needs.
+    pub secrets_key: ReadSecretsKey,
+}
 
 impl SnapshotInfo {
     pub fn new(image: &Image, secret: Option<[u8; 16]>) -> Self {
@@ -55,6 +72,7 @@ impl SnapshotInfo {
             manifest: image.manifest.encode(),
             secret,
             has_totals: false,
+            has_secrets_key: false,
         }
     }
 }
@@ -111,7 +129,7 @@ pub fn write(dir: &Path, image: &Image) -> io::Result<PathBuf> {
 
 /// Writes a state to this path.
 pub fn write_to(path: &Path, image: &Image, info: &SnapshotInfo) -> io::Result<()> {
-    write_sections(path, image, info, None)
+    begin_file(path, image, info)?.commit()
 }
 
 /// Writes an operator's snapshot to this path.
@@ -119,21 +137,24 @@ pub(crate) fn write_backup(
     path: &Path,
     image: &Image,
     secret: [u8; 16],
-    totals: Totals,
+    attachments: Attachments,
 ) -> io::Result<()> {
+    let secrets_key = (attachments.secrets_key)()?;
     let info = SnapshotInfo {
         has_totals: true,
+        has_secrets_key: secrets_key.is_some(),
         ..SnapshotInfo::new(image, Some(secret))
     };
-    write_sections(path, image, &info, Some(totals))
+    let new = begin_file(path, image, &info)?;
+    write_section(&new.file, TOTALS_MAGIC, attachments.totals)?;
+    if let Some(key) = secrets_key {
+        write_section(&new.file, SECRETS_KEY_MAGIC, std::iter::once(key))?;
+    }
+    new.commit()
 }
 
-fn write_sections(
-    path: &Path,
-    image: &Image,
-    info: &SnapshotInfo,
-    totals: Option<Totals>,
-) -> io::Result<()> {
+/// Writes the first section.
+fn begin_file(path: &Path, image: &Image, info: &SnapshotInfo) -> io::Result<AtomicFile> {
     // A backup lies among a user's files, one of which may end in `.new`.
     let new = AtomicFile::create_as(path, path.with_added_extension("tollgate.new"))?;
     let info = serde_json::to_vec(info)?;
@@ -142,10 +163,7 @@ fn write_sections(
         MAGIC,
         std::iter::once(info).chain(image.chunks()),
     )?;
-    if let Some(totals) = totals {
-        write_section(&new.file, TOTALS_MAGIC, totals)?;
-    }
-    new.commit()
+    Ok(new)
 }
 
 fn write_section(
@@ -209,7 +227,28 @@ pub(crate) fn load_totals(
     if !info.has_totals {
         return Ok(Vec::new());
     }
-    read(from, TOTALS_MAGIC, TOTALS_CHUNK_BYTES_MAX).map_err(|error| match error {
+    read_announced(from, TOTALS_MAGIC, TOTALS_CHUNK_BYTES_MAX)
+}
+
+/// Reads the content of `secrets.key`, which follows the totals.
+pub(crate) fn load_secrets_key(
+    from: &mut dyn Read,
+    info: &SnapshotInfo,
+) -> Result<Option<Vec<u8>>, LoadError> {
+    if !info.has_secrets_key {
+        return Ok(None);
+    }
+    let chunks = read_announced(from, SECRETS_KEY_MAGIC, SECRETS_KEY_BYTES_MAX)?;
+    Ok(Some(chunks.concat()))
+}
+
+/// Reads a section that the file's description has promised.
+fn read_announced(
+    from: &mut dyn Read,
+    magic: &[u8; 8],
+    chunk_bytes_max: usize,
+) -> Result<Vec<Vec<u8>>, LoadError> {
+    read(from, magic, chunk_bytes_max).map_err(|error| match error {
         LoadError::Io(error) if error.kind() == io::ErrorKind::UnexpectedEof => {
             LoadError::Damaged("it ends too early")
         }

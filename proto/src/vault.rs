@@ -8,6 +8,9 @@ use std::{collections::BTreeMap, ops::Bound, sync::Arc};
 
 /// The keys of people's sign-ins begin with this.
 pub const SIGN_IN_PREFIX: &str = "#sign-in/";
+/// The file in the data directory with the key that a single gateway makes for the secrets that it
+/// stores. A backup has this file.
+pub const SECRETS_KEY: &str = "secrets.key";
 pub const KEY_BYTES_MAX: usize = 256;
 pub const VALUE_BYTES_MAX: usize = 48 << 10;
 pub const RECORDS_MAX: usize = 500_000;

@@ -25,7 +25,7 @@ pub(crate) enum Job {
     Export {
         image: Image,
         secret: [u8; 16],
-        totals: snapshot_file::Totals,
+        attachments: snapshot_file::Attachments,
         path: PathBuf,
         reply: oneshot::Sender<Result<u64, String>>,
     },
@@ -77,11 +77,11 @@ fn serve(
             Job::Export {
                 image,
                 secret,
-                totals,
+                attachments,
                 path,
                 reply,
             } => {
-                let written = snapshot_file::write_backup(&path, &image, secret, totals);
+                let written = snapshot_file::write_backup(&path, &image, secret, attachments);
                 let written = written.map_err(|error| format!("{}: {error}", path.display()));
                 let _ = reply.send(written.map(|()| image.manifest.index));
                 continue;

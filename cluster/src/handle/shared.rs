@@ -56,7 +56,7 @@ pub(crate) enum DriverRequest {
     /// Write the machine's state to a file.
     Snapshot {
         path: PathBuf,
-        totals: crate::snapshot_file::Totals,
+        attachments: crate::snapshot_file::Attachments,
         reply: oneshot::Sender<Result<u64, String>>,
     },
     /// Close connections, sync the log and stop.

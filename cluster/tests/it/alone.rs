@@ -161,10 +161,11 @@ fn a_snapshot_starts_a_new_cluster_in_which_live_windows_are_used_up() {
         let (secret, old) = (handle.secret(), handle.cluster());
         let session = begin(&handle).await;
         lease(&handle, session, 1, 4).await.verdict.unwrap();
-        handle
-            .snapshot_to(file.clone(), Box::new(std::iter::empty()))
-            .await
-            .unwrap();
+        let attachments = cluster::snapshot_file::Attachments {
+            totals: Box::new(std::iter::empty()),
+            secrets_key: Box::new(|| Ok(None)),
+        };
+        handle.snapshot_to(file.clone(), attachments).await.unwrap();
         handle.shutdown().await;
         let bounds = settings(dir.path()).ledger;
         cluster::setup::restore(other.path(), &file, "restored", None, bounds, now()).unwrap();

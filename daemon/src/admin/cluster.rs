@@ -9,8 +9,9 @@ use super::{
     quorum,
     troubles::{LedgerFacts, clock},
 };
-use crate::clock;
+use crate::{clock, seal::secret::SecretKeys};
 use ::cluster::handle::KnownMember;
+use ::cluster::snapshot_file::Attachments;
 use ::cluster::wire::{self, Operate};
 use platform::sys::DirBuilderExt as _;
 use proto::{
@@ -283,10 +284,17 @@ pub(super) async fn snapshot(
         Some(copies) => copies.backup().await,
         None => Box::new(std::iter::empty()),
     };
+    let secrets_key = SecretKeys::of_active(&state.views, &state.data_dir)
+        .map_err(|error| conflict(error.to_string()))?
+        .for_backup();
+    let attachments = Attachments {
+        totals,
+        secrets_key,
+    };
     let copy = async {
         let copied = timeout(
             SNAPSHOT_WAIT,
-            state.cluster.snapshot_to(path.clone(), totals),
+            state.cluster.snapshot_to(path.clone(), attachments),
         )
         .await;
         let copied = copied.unwrap_or_else(|_elapsed| {

@@ -5,7 +5,7 @@ use super::{
     error::{bad, conflict},
 };
 use crate::{
-    seal::secret::SecretKeys,
+    seal::secret::{SecretKeys, sealed_values},
     view::{NO_VAULT_KEY, View},
 };
 use http::StatusCode;
@@ -53,24 +53,6 @@ pub(super) fn seal(
             secret,
         )?,
     })
-}
-
-/// The sealed secrets of a server's document: those of `{ sealed: … }` and of `${sealed:…}`.
-fn sealed_values(document: &Value) -> Vec<&str> {
-    match document {
-        Value::Object(members) => match document["sealed"].as_str() {
-            Some(sealed) => vec![sealed],
-            None => members.values().flat_map(sealed_values).collect(),
-        },
-        Value::Array(items) => items.iter().flat_map(sealed_values).collect(),
-        Value::String(text) => {
-            let placeholders = text.split("${sealed:").skip(1);
-            placeholders
-                .filter_map(|rest| Some(rest.split_once('}')?.0))
-                .collect()
-        }
-        Value::Null | Value::Bool(_) | Value::Number(_) => Vec::new(),
-    }
 }
 
 /// Adds the sign-ins and the sealed secrets to the last page of the vault. With `resealer`, those that need an old key are first stored anew in

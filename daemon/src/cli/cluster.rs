@@ -112,6 +112,9 @@ enum Command {
         nodes: Vec<String>,
     },
     /// Copy counters, control plane and members into a file, while the gateway runs
+    ///
+    /// The file also has the gateway's `secrets.key`, and so opens what that key has sealed:
+    /// protect it like the data directory. It never has `ca.key` or `auth.vault_key`.
     #[command(
         after_help = "Example:\n  kubectl exec tollgate-0 -- tollgate cluster snapshot - > backup.snapshot"
     )]
@@ -168,7 +171,9 @@ pub fn run(args: ClusterArgs) -> anyhow::Result<ExitCode> {
     match args.command {
         Command::Init => offline::init(&configured(gateway)?)?,
         Command::Join { peers, token } => offline::join(&configured(gateway)?, peers, token)?,
-        Command::Restore { file, .. } => offline::restore(&configured(gateway)?, &file)?,
+        Command::Restore { file, .. } => {
+            offline::restore(&configured(gateway)?, config_path(gateway), &file)?
+        }
         Command::Recover { force } => offline::recover(&configured(gateway)?, force)?,
         Command::Token { role, ttl, out } => token(gateway, role, ttl.0, out.as_deref())?,
         Command::Status { strict } => {
@@ -268,9 +273,13 @@ fn warn_if_unconfirmed(made: &Snapped) -> ExitCode {
     ExitCode::FAILURE
 }
 
+fn config_path(gateway: &Gateway) -> &Path {
+    gateway.config_path().unwrap_or(Path::new("tollgate.yaml"))
+}
+
 /// The section `cluster` of the configuration, for commands that work without a gateway.
 fn configured(gateway: &Gateway) -> anyhow::Result<ClusterSettings> {
-    let path = gateway.config_path().unwrap_or(Path::new("tollgate.yaml"));
+    let path = config_path(gateway);
     if !path.exists() {
         bail!(
             "{}: there is no such file; --config names the node's configuration",

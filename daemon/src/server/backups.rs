@@ -3,9 +3,10 @@
 //! The names of the files say when each was made, so a restart neither repeats nor skips one.
 
 use crate::{
-    clock, metrics::Metrics, settings::BackupSchedule, state_file::make_private, usage::Copies,
+    clock, metrics::Metrics, seal::secret::SecretKeys, settings::BackupSchedule,
+    state_file::make_private, usage::Copies, view::ActiveView,
 };
-use cluster::handle::Handle;
+use cluster::{handle::Handle, snapshot_file::Attachments};
 use jiff::{Timestamp, civil::DateTime, tz::TimeZone};
 use std::{fs, io, path::PathBuf, sync::Arc, time::Duration};
 use tokio::{task::spawn_blocking, time::sleep};
@@ -18,9 +19,14 @@ pub(super) async fn run(
     handle: Handle,
     usage: Arc<Copies>,
     metrics: Arc<Metrics>,
+    views: Arc<ActiveView>,
+    data_dir: PathBuf,
 ) {
+    // The first view says which keys are vault keys.
+    let _ = views.subscribe().wait_for(|_| views.load().is_some()).await;
     loop {
-        let made = make_if_due(&schedule, &handle, &usage).await;
+        let keys = || SecretKeys::of_active(&views, &data_dir);
+        let made = make_if_due(&schedule, &handle, &usage, keys).await;
         metrics.backup(made.is_ok());
         if let Err(error) = &made {
             tracing::error!(dir = %schedule.dir.display(), %error, "no backup was made (cluster.backups)");
@@ -34,6 +40,7 @@ async fn make_if_due(
     schedule: &BackupSchedule,
     handle: &Handle,
     usage: &Copies,
+    keys: impl FnOnce() -> io::Result<SecretKeys>,
 ) -> io::Result<Duration> {
     let dir = schedule.dir.clone();
     let node = handle.name().to_owned();
@@ -54,7 +61,12 @@ async fn make_if_due(
     })?;
     let name = format!("{}-{}.snapshot", handle.name(), now.strftime(STAMP));
     let path = schedule.dir.join(name);
-    (handle.snapshot_to(path.clone(), usage.backup().await).await).map_err(io::Error::other)?;
+    let attachments = Attachments {
+        totals: usage.backup().await,
+        secrets_key: keys()?.for_backup(),
+    };
+    let written = handle.snapshot_to(path.clone(), attachments).await;
+    written.map_err(io::Error::other)?;
     tracing::info!(path = %path.display(), "a backup was made");
     let surplus = (earlier.len() + 1).saturating_sub(schedule.keep);
     let oldest = earlier.into_iter().take(surplus);

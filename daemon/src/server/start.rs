@@ -127,6 +127,8 @@ impl Gateway {
                 handle.clone(),
                 usage,
                 shared.metrics.clone(),
+                shared.views.clone(),
+                self.settings.cluster.data_dir.clone(),
             ));
         }
         let keeping = shared

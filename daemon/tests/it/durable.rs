@@ -1,5 +1,8 @@
 //! What was charged stays charged, however the process ended.
 
+mod backed_up_keys;
+mod lost_disk;
+
 use rustix::process::Signal;
 use serde_json::json;
 use support::{

@@ -188,6 +188,7 @@ fn only_the_composition_root_the_control_plane_the_limiter_the_admin_plane_and_c
             || path == "daemon/tests/slow/outages.rs"
             // The state in data directories and backups of earlier releases.
             || path == "daemon/tests/it/stored/ledger.rs"
+            || path == "daemon/tests/it/durable/backed_up_keys.rs"
             // The secret that limits are named with is in the node's data directory.
             || path == "daemon/src/config/resolve/secrets.rs"
             // It names the module of those commands.

@@ -1,6 +1,7 @@
 //! Commands that work on a data directory while no gateway has it.
 
 mod bootstrap;
+mod lost_keys;
 
 use super::undone;
 use crate::{
@@ -217,7 +218,7 @@ fn join_through(
     Ok(joined?)
 }
 
-pub(super) fn restore(cluster: &ClusterSettings, file: &Path) -> anyhow::Result<()> {
+pub(super) fn restore(cluster: &ClusterSettings, config: &Path, file: &Path) -> anyhow::Result<()> {
     // A node without an address becomes a cluster of its own.
     let address = cluster.advertise.as_deref();
     let backup = if file == Path::new("-") {
@@ -240,7 +241,11 @@ pub(super) fn restore(cluster: &ClusterSettings, file: &Path) -> anyhow::Result<
     )?;
     let state = setup::first_state(&cluster.data_dir, Bounds::default())?;
     withdrawals::write_for_restore(&cluster.data_dir, state.control(), clock::now().unix_ms)?;
-    began_anew(&identity, &cluster.data_dir, &parts)
+    began_anew(&identity, &cluster.data_dir, &parts)?;
+    if let Some(warning) = lost_keys::warning(state.control(), config, &cluster.data_dir) {
+        eprintln!("warning: {warning}");
+    }
+    Ok(())
 }
 
 pub(super) fn recover(cluster: &ClusterSettings, force: bool) -> anyhow::Result<()> {

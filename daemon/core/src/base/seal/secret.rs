@@ -1,9 +1,15 @@
-//! `{ sealed: … }`: a secret inside a stored server's document, which the Raft log and backups must not have in clear.
+//! `{ sealed: … }`: a secret inside a stored server's document, which the Raft log must not have in
+//! clear.
 
 use super::vault;
-use crate::base::{clock, view::Hidden};
+use crate::base::{
+    clock,
+    view::{ActiveView, Hidden},
+};
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use platform::atomic_file;
+use proto::vault::SECRETS_KEY;
+use serde_json::Value;
 use std::{
     io,
     path::{Path, PathBuf},
@@ -20,6 +26,24 @@ pub fn is_sealed(text: &str) -> bool {
         .is_ok_and(|bytes| bytes.len() > 29 && bytes[0] == vault::VERSION)
 }
 
+/// The sealed secrets of a server's document: those of `{ sealed: … }` and of `${sealed:…}`.
+pub fn sealed_values(document: &Value) -> Vec<&str> {
+    match document {
+        Value::Object(members) => match document["sealed"].as_str() {
+            Some(sealed) => vec![sealed],
+            None => members.values().flat_map(sealed_values).collect(),
+        },
+        Value::Array(items) => items.iter().flat_map(sealed_values).collect(),
+        Value::String(text) => {
+            let placeholders = text.split("${sealed:").skip(1);
+            placeholders
+                .filter_map(|rest| Some(rest.split_once('}')?.0))
+                .collect()
+        }
+        Value::Null | Value::Bool(_) | Value::Number(_) => Vec::new(),
+    }
+}
+
 /// Those of `auth.vault_key`, and behind them the key that a single gateway makes for itself. The first seals, and all open.
 #[derive(Clone)]
 pub struct SecretKeys {
@@ -31,7 +55,15 @@ impl SecretKeys {
     pub fn new(configured: &Arc<[Hidden]>, data_dir: &Path) -> Self {
         Self {
             configured: configured.clone(),
-            own_path: data_dir.join("secrets.key"),
+            own_path: data_dir.join(SECRETS_KEY),
+        }
+    }
+
+    /// With the vault keys of the configuration that is in force.
+    pub fn of_active(views: &ActiveView, data_dir: &Path) -> io::Result<Self> {
+        match views.load() {
+            Some(view) => Ok(Self::new(&view.auth.vault_keys, data_dir)),
+            None => Err(io::Error::other("the gateway is still starting: try again")),
         }
     }
 
@@ -55,6 +87,20 @@ impl SecretKeys {
             None if self.own_path.try_exists()? => self.own(),
             None => self.make_own(),
         }
+    }
+
+    /// Reads the gateway's own key for a backup. A backup never has a vault key, so the own key is
+    /// left out once an operator has listed it under `auth.vault_key`.
+    pub fn for_backup(self) -> Box<dyn FnOnce() -> io::Result<Option<Vec<u8>>> + Send> {
+        Box::new(move || match self.own() {
+            Ok(own) if self.configured.iter().any(|key| key.0 == own.0) => Ok(None),
+            Ok(own) => Ok(Some(format!("{}\n", own.0).into_bytes())),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+            Err(error) => Err(io::Error::other(format!(
+                "a backup needs {}, so repair that file, or delete it if the key is lost: {error}",
+                self.own_path.display()
+            ))),
+        })
     }
 
     pub fn seal(&self, secret: &str) -> io::Result<String> {

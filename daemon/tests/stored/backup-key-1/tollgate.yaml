@@ -1,0 +1,2 @@
+data_dir: data
+cluster: { name: first }
