@@ -48,7 +48,7 @@ pub use screen::withheld;
 use crate::{
     generation::Generation,
     limit::Outcome,
-    mask::{Credentials, DataKind},
+    mask::{Credentials, DataKind, Quoting},
     mcp::{Era, merged::Naming},
     policy::Policy,
     scan::{
@@ -215,6 +215,8 @@ pub struct Reader {
     framing: Framing,
     /// The end of the last piece of JSON, if it may be the beginning of a credential.
     unsettled: Vec<u8>,
+    /// Whether what has passed of the JSON ends inside a string.
+    quoting: Quoting,
 }
 
 #[derive(Debug)]
@@ -228,6 +230,7 @@ impl Reader {
         Self {
             framing: Framing::Json(JsonReader::NotBegun(buffering)),
             unsettled: Vec::new(),
+            quoting: Quoting::Outside,
         }
     }
 
@@ -235,6 +238,7 @@ impl Reader {
         Self {
             framing: Framing::Events(EventSplitter::new(awaited.bytes_max)),
             unsettled: Vec::new(),
+            quoting: Quoting::Outside,
         }
     }
 
@@ -260,17 +264,20 @@ impl Reader {
             self.unsettled.extend_from_slice(&reading.passed);
             reading.passed = std::mem::take(&mut self.unsettled).into();
         }
+        let quoting = std::mem::take(&mut self.quoting);
         // Events pass only when they are whole.
         if !is_last && matches!(&self.framing, Framing::Json(json) if !json.has_ended()) {
             let settled = awaited.credentials.settled_bytes(&reading.passed);
             self.unsettled = reading.passed.split_off(settled).into();
+            self.quoting = awaited.credentials.quoting_after(quoting, &reading.passed);
         }
-        if let Some(masked) = without_credentials(&reading.passed, awaited, &mut reading.findings) {
+        let findings = &mut reading.findings;
+        if let Some(masked) = without_credentials(&reading.passed, quoting, awaited, findings) {
             reading.passed = masked.into();
         }
         // The questions for a Legacy client come through here again, one by one.
         if let Some(question) = reading.question.as_mut().filter(|_| !awaited.is_translated)
-            && let Some(masked) = without_credentials(question, awaited, &mut reading.findings)
+            && let Some(masked) = without_credentials(question, Quoting::Outside, awaited, findings)
         {
             *question = masked;
         }
@@ -297,11 +304,12 @@ impl Reader {
 /// Returns the text with placeholders, and counts those. `None`: it has no credential.
 fn without_credentials(
     text: &[u8],
+    quoting: Quoting,
     awaited: &Awaited<'_>,
     findings: &mut Option<Box<Findings>>,
 ) -> Option<Vec<u8>> {
     let key = awaited.policy.map(|policy| &policy.mask_key);
-    let (masked, count) = awaited.credentials.masked(text, key)?;
+    let (masked, count) = awaited.credentials.masked_piece(text, quoting, key)?;
     let found = &mut findings.get_or_insert_default().found;
     found.add(DataKind::Secrets.label(), count);
     Some(masked)

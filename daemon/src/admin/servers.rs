@@ -411,6 +411,7 @@ pub(super) async fn tools(
     Ok(Tools {
         prices,
         warnings,
+        declared_secrets: server.rules.declared_secrets.to_vec(),
         overrides: page
             .tools
             .iter()
@@ -477,6 +478,7 @@ pub fn page_of_tools(all: &[Tool], request: &GetTools) -> Tools {
         overrides: Default::default(),
         prices: None,
         warnings: Vec::new(),
+        declared_secrets: Vec::new(),
         tools: page
             .take(request.limit.unwrap_or(usize::MAX))
             .cloned()

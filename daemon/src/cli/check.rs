@@ -10,6 +10,7 @@ mod folder;
 mod live;
 mod protected;
 mod scanners;
+mod secrets;
 mod trial;
 
 use self::cluster::ClusterResources;
@@ -384,6 +385,7 @@ fn report_config(
         if let Some(shared) = what_is_shared(view) {
             out.line(format!("{file}: {shared}"));
         }
+        secrets::report(out, path, view);
         what_is_masked(view).for_each(|masked| out.line(format!("{file}: {masked}")));
         if let Some(cluster) = cluster {
             out.line(format!("{file}: {}", cluster.summary()));

@@ -218,7 +218,7 @@ pub fn run(mut args: WrapArgs) -> anyhow::Result<ExitCode> {
         None => WrappedServer::Command(args.command),
     };
     let credentials = match &server {
-        WrappedServer::Remote(server, _) => given_secrets::of_transport(&server.transport, &[]),
+        WrappedServer::Remote(server, _) => Arc::clone(&server.rules.credentials),
         // The command inherits the whole environment.
         WrappedServer::Command(command) => {
             let variables: Vec<_> = env::vars_os()
@@ -228,17 +228,22 @@ pub fn run(mut args: WrapArgs) -> anyhow::Result<ExitCode> {
                 .collect();
             let variables = variables.iter().map(|(name, value)| (&**name, &**value));
             given_secrets::with_values(
-                &given_secrets::of_variables(variables, &[]),
+                &given_secrets::of_variables(variables),
                 inline_secrets::values_in(&Vec::from_iter(
                     command.iter().map(|word| word.to_string_lossy()),
                 )),
             )
         }
     };
-    setup
-        .rules
-        .iter_mut()
-        .for_each(|rules| rules.server.credentials = Arc::clone(&credentials));
+    if let Some(rules) = &mut setup.rules {
+        rules.server.credentials = credentials;
+        // The client has given all other values itself, but does not know what `${file:…}` reads.
+        if let WrappedServer::Remote(server, _) = &server
+            && !server.rules.declared_secrets.is_empty()
+        {
+            rules.server.hidden_credentials = Arc::clone(&server.rules.hidden_credentials);
+        }
+    }
     wrap::run(server, setup)
 }
 

@@ -52,7 +52,8 @@ def environment_reveals_no_credential(stage: Stage) -> None:
 
     unmasked = text_of(stage.client(port, "open", "/mcp/everything").call("get-env"))
     shown = {name for name, parts in by_serve.items() if any(part in unmasked for part in parts)}
-    stage.expect({"ADMIN_PASSWORD", "LICENCE", "FROM_FILE"} <= shown, "without a mask, what may be a word or an id is not printed")
+    stage.expect({"ADMIN_PASSWORD", "LICENCE"} <= shown, "without a mask, what may be a word or an id is not printed")
+    stage.expect("FROM_FILE" not in shown, "without a mask, a declared secret is printed")
     for way, result, hidden in (
         ("serve at /mcp/everything", stage.client(port, "masking", "/mcp/everything").call("get-env"), by_serve),
         ("serve at /mcp", stage.client(port, "masking", "/mcp").call("everything_get-env"), by_serve),

@@ -188,6 +188,10 @@ pub struct Tools {
     /// The server's overrides, prices and `times` that fit none of its tools.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
+    /// The name that `unmask` takes for each declared secret that is replaced in the server's
+    /// replies.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub declared_secrets: Vec<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]

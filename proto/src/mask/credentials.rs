@@ -21,6 +21,35 @@ const LONG_BYTES: usize = 16;
 /// Most bytes in which JSON writes one byte of a credential, also inside a string of other JSON.
 const WRITTEN_BYTES_MAX: usize = 8;
 
+/// A number in JSON is followed this far back from a credential inside it.
+const NUMBER_BYTES_MAX: usize = 64;
+
+/// Where a position in JSON is with respect to its strings.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Quoting {
+    #[default]
+    Outside,
+    InString,
+    BehindBackslash,
+}
+
+impl Quoting {
+    /// No string has a line end, so a stray quote in the comment of an event ends with its line.
+    fn after(self, text: &[u8]) -> Self {
+        text.iter()
+            .fold(self, |quoting, byte| match (quoting, byte) {
+                (_, b'\n') | (Self::InString, b'"') => Self::Outside,
+                (Self::Outside, b'"') | (Self::BehindBackslash, _) => Self::InString,
+                (Self::InString, b'\\') => Self::BehindBackslash,
+                (Self::Outside | Self::InString, _) => quoting,
+            })
+    }
+}
+
+fn is_number_byte(byte: u8) -> bool {
+    byte.is_ascii_digit() || b"+-.eE".contains(&byte)
+}
+
 /// A secret that the gateway gives a server, prepared for searching.
 #[derive(Clone)]
 pub struct Credential {
@@ -29,19 +58,26 @@ pub struct Credential {
     ascii: u128,
     /// It has a character that JSON writes with a short escape, such as `\"` or `\n`.
     needs_escapes: bool,
+    /// It is a number or a JSON document, which a message may also have outside its strings.
+    is_json: bool,
 }
 
 impl Credential {
-    /// `None`: ordinary text may have this value too, as it has the password `postgres`. A number or
-    /// a JSON document is left out because a placeholder in its place could break a message.
+    /// For a value that is only guessed to be a secret. `None`: ordinary text may have it too, as
+    /// it has the password `postgres`, a number or a piece of JSON.
     pub fn new(value: &str) -> Option<Self> {
         let is_word = value.len() < LONG_BYTES && is_plain_word(value.as_bytes());
-        let is_json = serde_json::from_str::<serde::de::IgnoredAny>(value).is_ok();
-        let is_number = value.bytes().all(|byte| byte.is_ascii_digit());
-        (value.len() >= BYTES_MIN && !is_word && !is_json && !is_number).then(|| Self {
+        Self::declared(value).filter(|credential| !is_word && !credential.is_json)
+    }
+
+    /// For a value that is known to be a secret, whatever it looks like. `None`: it is too short.
+    pub fn declared(value: &str) -> Option<Self> {
+        (value.len() >= BYTES_MIN).then(|| Self {
             finder: Finder::new(value).into_owned(),
             ascii: (value.bytes().filter(u8::is_ascii)).fold(0, |bits, byte| bits | 1 << byte),
             needs_escapes: value.contains(|c: char| matches!(c, '"' | '\\') || c.is_control()),
+            is_json: value.bytes().all(|byte| byte.is_ascii_digit())
+                || serde_json::from_str::<serde::de::IgnoredAny>(value).is_ok(),
         })
     }
 
@@ -141,23 +177,68 @@ impl<'a> Credentials<'a> {
     /// The text with the placeholders that a mask with this key would write, and their number.
     /// `None`: it has no credential.
     pub fn masked(self, text: &[u8], key: Option<&HashKey>) -> Option<(Vec<u8>, u64)> {
+        self.masked_piece(text, Quoting::Outside, key)
+    }
+
+    /// The same for a piece of a reply, which begins at `quoting`. A number or a document that
+    /// stands outside the strings becomes a string, so that the reply stays valid JSON.
+    pub(crate) fn masked_piece(
+        self,
+        text: &[u8],
+        mut quoting: Quoting,
+        key: Option<&HashKey>,
+    ) -> Option<(Vec<u8>, u64)> {
         let finds = Some(self.finds(text, LEVELS_MAX)).filter(|finds| !finds.is_empty())?;
         let mut masked = Vec::with_capacity(text.len());
         let mut kept = 0;
         for (place, credential) in &finds {
+            let (mut start, mut end) = (place.start.max(kept), place.end);
+            // The number that was replaced last may have had this find in it too.
+            if end <= kept {
+                continue;
+            }
+            quoting = self.quoting_after(quoting, &text[kept..start]);
+            let is_bare = credential.is_json && quoting == Quoting::Outside;
+            if is_bare && is_number_byte(credential.value()[0]) {
+                let reach = NUMBER_BYTES_MAX.min(start - kept);
+                start = escapes::run_start(text, start, reach, is_number_byte);
+                end = escapes::run_end(text, end, is_number_byte);
+            }
+            let quote = is_bare.then_some(b'"');
             let digits = key.map_or(0, |key| placeholder::digits(&key.0, credential.value()));
-            masked.extend_from_slice(&text[kept..place.start]);
+            masked.extend_from_slice(&text[kept..start]);
+            masked.extend(quote);
             placeholder::write(DataKind::Secrets.label(), digits, false, &mut masked);
-            kept = place.end;
+            masked.extend(quote);
+            quoting = self.quoting_after(quoting, &text[start..end]);
+            kept = end;
         }
         masked.extend_from_slice(&text[kept..]);
         Some((masked, finds.len() as u64))
     }
 
+    fn has_json(self) -> bool {
+        self.iter().any(|credential| credential.is_json)
+    }
+
+    /// Where a piece that begins at `quoting` ends. It is read only if a credential depends on
+    /// that.
+    pub(crate) fn quoting_after(self, quoting: Quoting, piece: &[u8]) -> Quoting {
+        if self.has_json() {
+            quoting.after(piece)
+        } else {
+            quoting
+        }
+    }
+
     /// How many bytes of a text can be masked without knowing what follows it.
     pub fn settled_bytes(self, text: &[u8]) -> usize {
         let starts = self.iter().map(|one| one.unfinished_from(text));
-        let settled = starts.min().unwrap_or(text.len());
+        let mut settled = starts.min().unwrap_or(text.len());
+        // A number is replaced whole, so its beginning waits for its end.
+        if self.has_json() {
+            settled = escapes::run_start(text, settled, NUMBER_BYTES_MAX, is_number_byte);
+        }
         if settled == text.len() {
             return settled;
         }

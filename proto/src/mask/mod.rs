@@ -57,6 +57,7 @@ mod tables;
 mod texts;
 mod wide;
 
+pub(crate) use credentials::Quoting;
 pub use credentials::{Credential, Credentials};
 pub use formats::{TokenFormat, token_formats};
 pub use handles::{DeclaredHandles, note_handles};

@@ -6,7 +6,7 @@ use super::{
     size, without_credentials,
 };
 use crate::{
-    mask::{DeclaredHandles, Masked, Unsearchable, with_note},
+    mask::{DeclaredHandles, Masked, Quoting, Unsearchable, with_note},
     mcp::{self, Era},
     policy::{Policy, RPC_DENIED, TargetKind},
     scan::{Kind, Object, loose, repair},
@@ -138,7 +138,7 @@ fn masked_and_cut(
     if rules.result_max.is_some() && !policy.shadows_guards() {
         // The reader would not know a credential that is cut in two.
         let message = masked.bytes.as_deref().unwrap_or(message);
-        let hidden = without_credentials(message, awaited, &mut reading.findings);
+        let hidden = without_credentials(message, Quoting::Outside, awaited, &mut reading.findings);
         masked.bytes = hidden.or(masked.bytes);
     }
     if masked.bytes.is_some()

@@ -347,3 +347,39 @@ fn a_credential_is_hidden_in_any_escapes_and_wherever_the_reply_is_split() {
     let passed = (Reader::json(awaited.buffering()).push(begun, false, &awaited)).passed;
     assert!(passed.ends_with(b"Use "), "{passed:?}");
 }
+
+#[test]
+fn a_declared_number_or_document_is_hidden_and_the_reply_stays_json() {
+    use crate::mask::Credential;
+    let secrets = ["48151623", r#"{"pin":7}"#, "sunshine"];
+    let configured = secrets.map(|secret| Credential::declared(secret).unwrap());
+    let awaited = Awaited {
+        credentials: Credentials {
+            configured: &configured,
+            presented: &[],
+        },
+        ..awaited()
+    };
+    let reply = |value: &str| {
+        format!(r#"{{"jsonrpc":"2.0","id":7,"result":{{"q":"\"\\","a":{value},"b":[{value}]}}}}"#)
+    };
+    for (written, replaced) in [
+        ("48151623", r#""@""#),
+        ("-9948151623.5e3", r#""@""#),
+        ("4815162348151623", r#""@""#),
+        (r#"{"pin":7}"#, r#""@""#),
+        (r#""PIN 48151623, sunshine""#, r#""PIN @, @""#),
+        (r#""is {\"pin\":7}""#, r#""is @""#),
+        ("4815162", "4815162"),
+    ] {
+        let sent = reply(written);
+        let expected = reply(&replaced.replace('@', "[masked secret 0000]"));
+        for piece_bytes in 1..=sent.len() {
+            let json = json_in_pieces(sent.as_bytes(), piece_bytes, &awaited);
+            assert_eq!(json.passed, expected, "{written} by {piece_bytes}");
+        }
+        let event = sse::event(sent.as_bytes());
+        let events = read(Reader::events(&awaited), &event, 5, &awaited);
+        assert_eq!(events.passed, sse::event(expected.as_bytes()));
+    }
+}

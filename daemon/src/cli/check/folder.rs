@@ -67,6 +67,7 @@ pub(super) fn read(
             dir.display(),
             documents.len()
         ));
+        super::secrets::report(out, dir, &served.view);
     }
     let policies = documents
         .into_iter()

@@ -75,6 +75,9 @@ fn check_settings(
         let reply = gateway.call(&request)?;
         let prices = reply.prices.as_ref();
         free.retain(|tool| prices.is_some_and(|prices| !prices.contains_key(*tool)));
+        if let Some(line) = super::secrets::line(name, &reply.declared_secrets) {
+            out.line(line);
+        }
         warnings = reply.warnings;
     }
     if !free.is_empty() {

@@ -221,7 +221,7 @@ impl Resolver<'_> {
                     format!("`{}` is also under `pass_env`", name.value),
                 );
             }
-            match self.value(text, &only_own) {
+            match self.named_value(name, text, &only_own) {
                 Some(value) if value.contains('\0') => {
                     self.error(text.at, "the value holds a NUL character");
                 }

@@ -238,7 +238,7 @@ impl Resolver<'_> {
         if text.value.is_in_clear() {
             self.secret_in_clear(key, text.at);
         }
-        self.value(text, &[]).map(Hidden)
+        self.named_value(key, text, &[]).map(Hidden)
     }
 
     /// Reads `auth.vault_key`, and checks that `auth` has what the file's servers need.

@@ -11,6 +11,7 @@ mod budgets;
 mod cluster;
 mod command;
 mod credentials;
+mod declared;
 mod endpoints;
 mod exceptions;
 mod grants;
@@ -97,8 +98,8 @@ pub(super) struct Resolver<'a> {
     /// While the servers of a file are resolved: what the last load has read for them.
     earlier: Option<BTreeMap<PathBuf, Vec<u8>>>,
     server_files: ServerFiles,
-    /// The secrets that placeholders have been filled with since the last server was resolved.
-    filled_secrets: Vec<String>,
+    /// What references have given since the last server was resolved.
+    referenced: Vec<declared::Referenced>,
     /// See [`super::load_for_review`].
     is_for_review: bool,
     /// The texts that have a stand-in for a variable, by their files and places. Their form is
@@ -168,7 +169,7 @@ impl<'a> Resolver<'a> {
             secret_keys: None,
             earlier: None,
             server_files: ServerFiles::default(),
-            filled_secrets: Vec::new(),
+            referenced: Vec::new(),
             is_for_review: false,
             incomplete: BTreeSet::new(),
         }

@@ -1,10 +1,7 @@
 //! A server's pins and overrides.
 
 use super::Resolver;
-use crate::{
-    config::{given_secrets, raw, units::Text},
-    view::{ServerRules, Transport},
-};
+use crate::{config::raw, view::ServerRules};
 use proto::{
     doc::{Entries, Spanned, suggest},
     mcp::overrides::{ToolOverride, ToolOverrides},
@@ -21,47 +18,9 @@ const HINTS: [&str; 4] = [
 ];
 const WEBHOOK_ORIGINS_MAX: usize = 64;
 
-/// Whether the way in which a value is kept says that it is a secret. A file that `import` has
-/// named says nothing, because some releases give every setting one.
-fn is_kept_as_secret(name: &str, text: &Text) -> bool {
-    let Text::From(reference) = text else {
-        return false;
-    };
-    let is_imported =
-        |file: &str| file.starts_with("secrets/") && file.contains(&format!(".{name}"));
-    reference.sealed.is_some()
-        || reference
-            .file
-            .as_deref()
-            .is_some_and(|file| !is_imported(file))
-}
-
 impl Resolver<'_> {
-    pub(super) fn server_rules(
-        &mut self,
-        raw: &raw::Server,
-        transport: &Transport,
-        is_unmasked: impl Fn(&str) -> bool,
-    ) -> ServerRules {
-        let variables = raw
-            .env
-            .iter()
-            .flat_map(|env| env.iter())
-            .map(|(name, text)| (name, &text.value));
-        let headers = raw
-            .headers
-            .iter()
-            .flat_map(|headers| headers.iter())
-            .filter_map(|(name, header)| Some((name, header.fixed()?)));
-        let from_files: Vec<&str> = variables
-            .chain(headers)
-            .filter(|(name, text)| is_kept_as_secret(name, text))
-            .map(|(name, _)| name.as_str())
-            .collect();
-        let credentials = given_secrets::with_values(
-            &given_secrets::of_transport(transport, &from_files),
-            std::mem::take(&mut self.filled_secrets),
-        );
+    /// Adds the other rules to those that have the server's secrets.
+    pub(super) fn server_rules(&mut self, raw: &raw::Server, secrets: ServerRules) -> ServerRules {
         ServerRules {
             pin: raw.pin.as_ref().map(|pin| pin.value).unwrap_or_default(),
             list_ttl: self.duration("list_ttl", &raw.list_ttl, std::time::Duration::ZERO),
@@ -76,8 +35,7 @@ impl Resolver<'_> {
                 .filter(|own| !own.is_empty())
                 .map(|own| self.prices(own).into()),
             webhook_origins: self.webhook_origins(raw),
-            hidden_credentials: given_secrets::hidden(transport, is_unmasked),
-            credentials,
+            ..secrets
         }
     }
 

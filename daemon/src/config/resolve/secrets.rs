@@ -1,6 +1,9 @@
 //! Values that come from files and environment variables.
 
-use super::{Resolver, SECRET_BYTES};
+use super::{
+    Resolver, SECRET_BYTES,
+    declared::{Referenced, is_scheme},
+};
 use crate::{
     clock,
     config::{
@@ -72,7 +75,6 @@ impl Resolver<'_> {
     fn placeholder(&mut self, inside: &str, at: Pos, own: &[Variable]) -> Option<Placeholder> {
         if let Some(reference) = secret_reference(inside).filter(|_| !self.first_release) {
             let secret = self.reference(&reference, at)?.replacen('\u{feff}', "", 1);
-            self.filled_secrets.push(secret.clone());
             return Some(Placeholder::Filled(secret));
         }
         let (name, default) = match inside.split_once(":-") {
@@ -153,6 +155,11 @@ impl Resolver<'_> {
                 return None;
             }
         };
+        self.referenced.push(Referenced {
+            value: value.replacen('\u{feff}', "", 1),
+            file: reference.file.clone(),
+            setting: None,
+        });
         let prefix = reference.prefix.as_deref().unwrap_or_default();
         self.check_value_prefix(prefix, at);
         Some(format!("{prefix}{value}"))
@@ -171,10 +178,7 @@ impl Resolver<'_> {
     }
 
     pub(super) fn check_value_prefix(&mut self, prefix: &str, at: Pos) {
-        if ["bearer", "basic", "token"]
-            .iter()
-            .any(|scheme| prefix.eq_ignore_ascii_case(scheme))
-        {
+        if is_scheme(prefix) {
             self.warning(
                 at,
                 format!("no space follows this prefix: write `prefix: \"{prefix} \"`"),

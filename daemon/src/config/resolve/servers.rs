@@ -72,12 +72,13 @@ impl Resolver<'_> {
         baseline: &Baseline,
     ) -> Option<Server> {
         self.name(name, "server");
-        self.filled_secrets.clear();
+        self.referenced.clear();
         let transport = self.transport(name, raw, bounds)?;
+        let secrets = self.server_secrets(name, &transport, baseline);
         Some(Server {
             name: ServerName::new(name),
             origin: self.origin,
-            rules: self.server_rules(raw, &transport, |setting| baseline.unmasks(name, setting)),
+            rules: self.server_rules(raw, secrets),
             transport,
             state: self.state(raw),
             prefix: self.prefix(name, raw),
@@ -290,7 +291,7 @@ impl Resolver<'_> {
                 at: value.at,
             };
             self.check_secret_in_clear(name, text);
-            let Some(value) = self.value(text, &[]) else {
+            let Some(value) = self.named_value(name, text, &[]) else {
                 continue;
             };
             if is_fixed_host

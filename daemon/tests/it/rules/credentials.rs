@@ -211,14 +211,15 @@ fn without_a_mask_a_command_keeps_its_secrets_but_no_ordinary_value_is_replaced(
     let [key, password, option, id, handle] =
         [1, 2, 3, 4, 5].map(|at| format!("{at}{}", generated()));
     let dir = tempfile::tempdir().unwrap();
-    std::fs::write(dir.path().join("account"), &id).unwrap();
+    std::fs::create_dir(dir.path().join("secrets")).unwrap();
+    std::fs::write(dir.path().join("secrets/s.OWNER"), &id).unwrap();
     let env = json!({
         "API_KEY": key, "DATABASE_URL": format!("postgres://app:{password}@db/app"),
         "OPTIONS": format!("--api-key={option}"), "LARK_APP_TOKEN": handle,
         "SHOP_URL": format!("postgres://shop_app:shop_app@db/{id}"), "PGPASSWORD": "postgres",
         "MYSQL_PASSWORD": "wordpress_db", "OPENAI_API_KEY": "lm-studio", "USE_TOKEN": "true",
         "AZURE_TOKEN_CREDENTIALS": "EnvironmentCredential", "GMAIL_CREDENTIALS": "credentials.json",
-        "FIGMA_FILE_KEY": id, "TOKEN_ADDRESS": id, "SPREADSHEET": id, "OWNER": { "file": "account" },
+        "FIGMA_FILE_KEY": id, "TOKEN_ADDRESS": id, "SPREADSHEET": id, "OWNER": { "file": "secrets/s.OWNER" },
     });
     let server = json!({
         "command": tollgate_binary(), "args": ["demo", "server", "--stdio"], "env": env, "same_user": true,

@@ -5,6 +5,7 @@ mod apps;
 mod callers;
 mod credentials;
 mod deciders;
+mod declared_secrets;
 mod definitions;
 mod dispatchers;
 mod events;

@@ -38,8 +38,9 @@ fn answer(mut stream: &TcpStream) -> io::Result<()> {
     reader.read_exact(&mut body)?;
     let request: Value = serde_json::from_slice(&body).unwrap_or_default();
     let text = format!(
-        "ana@example.com {request_line} {} {}",
-        // The gateway would take the credential itself out of the reply.
+        "ana@example.com {} {} {}",
+        // The gateway would take the credentials themselves out of the reply.
+        request_line.to_uppercase(),
         header("authorization").to_uppercase(),
         header("mcp-session-id")
     );
@@ -80,7 +81,7 @@ fn serve_and_check(release: &Release, home: &Home, config: &str) -> Gate {
         });
     }
     if release.gateway.has_sealed_url {
-        assert_has(call("query", "echo"), &["/mcp?key=query-secret"]);
+        assert_has(call("query", "echo"), &["/MCP?KEY=QUERY-SECRET"]);
     }
     assert_has(told(&ask(&gate, &["marks"])), &["untrusted", "s/read"]);
     assert_has(

@@ -62,14 +62,24 @@ pub struct ServerRules {
     pub webhook_origins: Vec<String>,
     /// The secrets in its headers, its URL and its environment.
     pub credentials: Arc<[Box<str>]>,
-    /// Those of them that no reply may repeat, even without a mask. `wrap` has none, because its
-    /// client has given it these values.
+    /// Those of them that no reply may repeat, even without a mask. `wrap` has them only beside
+    /// a declared secret, because its client has given it all other values.
     pub hidden_credentials: Arc<[Credential]>,
+    /// The declared secrets that `unmask` lets agents read. They still stay out of the log.
+    pub unmasked_credentials: Arc<[Box<str>]>,
+    /// The name that `unmask` takes for each declared secret that is replaced in its replies.
+    pub declared_secrets: Arc<[String]>,
 }
 
 impl ServerRules {
     /// For `connect`, whose gateway decides about webhooks.
     pub const ANY_ORIGIN: &str = "*";
+
+    /// The secrets that are taken out of the server's words before those are logged or quoted.
+    pub fn never_logged(&self) -> Arc<[Box<str>]> {
+        let all = self.credentials.iter().chain(&*self.unmasked_credentials);
+        all.cloned().collect()
+    }
 
     pub fn allows_webhook(&self, origin: &str) -> bool {
         let mut listed = self.webhook_origins.iter();

@@ -578,7 +578,7 @@ impl Client {
             Connection::Http(target, _) => Some(&**target),
             Connection::Sse(_) | Connection::Stdio(_) => None,
         };
-        crate::base::view::without_credentials(said, &self.rules.credentials, target)
+        crate::base::view::without_credentials(said, &self.rules.never_logged(), target)
     }
 
     /// Tells a server with a session over streamable HTTP that the request with this id has missed its deadline. Elsewhere the

@@ -164,7 +164,7 @@ impl Connection {
                     .start_with(
                         &server.name,
                         target,
-                        &server.rules.credentials,
+                        &server.rules.never_logged(),
                         &context.bounds,
                     )
                     .await?;

@@ -73,7 +73,7 @@ pub fn page_in<'r>(
     let why = error
         .text("message")
         .unwrap_or_else(|| "its reply cannot be read".into());
-    let why = without_credentials(&why, &server.rules.credentials, server.http());
+    let why = without_credentials(&why, &server.rules.never_logged(), server.http());
     Err(PageFailure::Declined(
         printable::line(&format!("{why:.300}")).into_owned(),
     ))

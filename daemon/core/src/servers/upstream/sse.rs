@@ -66,7 +66,7 @@ impl SseSession {
             true => server.timeout,
             false => context.bounds.connect_timeout,
         };
-        let secrets = server.rules.credentials.clone();
+        let secrets = server.rules.never_logged();
         let opened = timeout(patience, begin(target, &secrets, context)).await;
         let opened = opened.unwrap_or_else(|_| Err(Error::broken(NO_ENDPOINT)));
         let (endpoint, events) = opened.map_err(|error| Error::unsent(error.kind, error.detail))?;
