@@ -61,7 +61,10 @@ pub(super) async fn apply(
     let documents = Arc::new(folder.documents);
     let untouched =
         |status: StatusCode, why: &str| (status, format!("nothing was changed:\n{why}"));
-    let writer = writer(state, caller);
+    let writer = Writer {
+        allows_shadow: request.allow_shadow,
+        ..writer(state, caller)
+    };
     let control = writer.newest().await.map_err(|_| {
         let why = "no leader replies: see `tollgate cluster status`";
         untouched(StatusCode::SERVICE_UNAVAILABLE, why)

@@ -1,6 +1,6 @@
 //! What changes when one document of a policy replaces another.
 
-use crate::view::View;
+use crate::{control::shadow::grants_with, view::View};
 use proto::{
     admin::policies::Compared,
     doc,
@@ -81,6 +81,7 @@ pub(super) async fn compare(
                 .map(ToString::to_string)
                 .collect(),
             grants_total: grants.len(),
+            ends_enforcement: false,
             remarks: warnings
                 .iter()
                 .map(|why| format!("warning: {why}"))
@@ -88,14 +89,6 @@ pub(super) async fn compare(
         }
     };
     spawn_blocking(work).await.unwrap_or_default()
-}
-
-fn grants_with<'v>(view: &'v View, policy: &str) -> BTreeSet<&'v str> {
-    let grants = view.grants.values().filter(|grant| {
-        let mut policies = grant.servers.values().flat_map(|binding| &binding.policy);
-        !grant.revoked && policies.any(|own| *own.name == *policy)
-    });
-    grants.map(|grant| &*grant.id).collect()
 }
 
 /// Moves the comparison's warnings to the end of `remarks`. An admin's check of a change has made them already.

@@ -41,7 +41,12 @@ pub(super) async fn put(
     let action = put_action(kind);
     if kind == Kind::Policy {
         let document = Some(document.into());
-        return change_policy(state, caller, (action, name), document, request.if_version).await;
+        let writer = Writer {
+            allows_shadow: request.allow_shadow,
+            ..writer(state, caller)
+        };
+        let target = (action, name);
+        return change_policy(state, caller, &writer, target, document, request.if_version).await;
     }
     let object: serde_json::Map<_, _> = serde_json::from_slice(document).map_err(|error| {
         let a_kind = api::a_kind(kind);
@@ -95,10 +100,11 @@ pub(super) async fn delete(
 ) -> Result<Written, AdminError> {
     let (kind, name) = (request.kind, &*request.name);
     let action = delete_action(kind);
-    if kind == Kind::Policy {
-        return change_policy(state, caller, (action, name), None, request.if_version).await;
-    }
     let writer = writer(state, caller);
+    if kind == Kind::Policy {
+        let target = (action, name);
+        return change_policy(state, caller, &writer, target, None, request.if_version).await;
+    }
     let before = state.views.load();
     let change = async {
         if kind == Kind::Grant {
@@ -123,11 +129,11 @@ pub(super) async fn delete(
 pub(super) async fn change_policy(
     state: &AdminState,
     caller: &Caller,
+    writer: &Writer<'_>,
     (action, name): (&'static str, &str),
     document: PolicyText,
     if_version: Option<u64>,
 ) -> Result<Written, AdminError> {
-    let writer = writer(state, caller);
     let change = async {
         let (mut written, replaced) = quorum::change(&state.cluster, async {
             let changed = writer.change_policy(name, document.clone(), if_version);
@@ -238,6 +244,7 @@ pub(super) fn writer<'p>(state: &'p AdminState, caller: &Caller) -> Writer<'p> {
         views: &state.views,
         reloads: &state.reload_state,
         by,
+        allows_shadow: false,
     }
 }
 
@@ -328,9 +335,10 @@ pub(super) fn failed(kind: Kind, name: &str, error: WriteError) -> ChangeError {
             );
             (StatusCode::CONFLICT, why)
         }
-        WriteError::Objection(_) | WriteError::Changed { .. } | WriteError::Unfit(_) => {
-            (StatusCode::CONFLICT, error.to_string())
-        }
+        WriteError::Objection(_)
+        | WriteError::Shadow(_)
+        | WriteError::Changed { .. }
+        | WriteError::Unfit(_) => (StatusCode::CONFLICT, error.to_string()),
         WriteError::Unknown => {
             let why =
                 format!("there is no stored {word} `{name}`: `tollgate {command} list` shows them");

@@ -7,7 +7,10 @@ use super::{
     lists,
     operate::ChangeError,
 };
-use crate::config::{FileProblem, resource::place};
+use crate::{
+    config::{FileProblem, resource::place},
+    control::{Writer, shadow},
+};
 use ::cluster::handle::Error;
 use http::StatusCode;
 use proto::{
@@ -46,9 +49,16 @@ pub(super) async fn compare(
     let present = present(state, name);
     let version = present.as_ref().map(|present| present.version);
     let old = present.and_then(|present| present.body).or(in_files);
+    let control = state.cluster.control().borrow().clone();
+    let is_used = (view.as_ref()).is_none_or(|view| shadow::is_used(view, &control, name));
+    let ends_enforcement = match &old {
+        Some(old) if is_used => replaces_enforced(old.clone(), new.clone()).await,
+        Some(_) | None => false,
+    };
     let mut compared = compare::compare(view, name, version, [old, Some(new)]).await;
     compare::move_warnings(&mut compared, &mut remarks);
     Ok(Compared {
+        ends_enforcement,
         remarks,
         ..compared
     })
@@ -63,10 +73,17 @@ pub async fn compare_alone(
     let remarks = check_alone(name, new.into()).await?;
     let texts = [old, new].map(|text| Some(text.into()));
     let compared = compare::compare(None, name, Some(version), texts).await;
+    let ends_enforcement = replaces_enforced(old.into(), new.into()).await;
     Ok(Compared {
+        ends_enforcement,
         remarks,
         ..compared
     })
+}
+
+async fn replaces_enforced(old: Arc<[u8]>, new: Arc<[u8]>) -> bool {
+    let compared = spawn_blocking(move || shadow::replaces_enforced(&old, &new));
+    compared.await.unwrap_or(true)
 }
 
 async fn check_as_put(
@@ -75,7 +92,11 @@ async fn check_as_put(
     name: &str,
     document: Arc<[u8]>,
 ) -> Result<Vec<String>, AdminError> {
-    let writer = control::writer(state, caller);
+    // A comparison shows the change, and tells in `ends_enforcement` what a put would need.
+    let writer = Writer {
+        allows_shadow: true,
+        ..control::writer(state, caller)
+    };
     let change = Change {
         kind: Kind::Policy,
         name: name.to_owned(),
@@ -120,18 +141,8 @@ pub(super) async fn history(
         .transpose()?
         .and_then(|found| found.body.as_deref());
     let document = document.map(|body| String::from_utf8_lossy(body).into_owned());
-    let work = move || {
-        let row = |resource: &Resource| PolicyVersion {
-            version: resource.version,
-            is_present: resource.version == versions.present,
-            changed: rfc3339(resource.changed_ms),
-            by: resource.by.clone(),
-            revision: resource.body.as_deref().and_then(compare::revision),
-        };
-        versions.all.iter().map(row).collect::<Vec<_>>()
-    };
     Ok(History {
-        versions: spawn_blocking(work).await.unwrap_or_default(),
+        versions: versions.rows().await,
         document,
     })
 }
@@ -143,27 +154,25 @@ pub(super) async fn rollback(
 ) -> Result<Written, AdminError> {
     let name = &request.name;
     let versions = Versions::of(state, name).await?;
-    let mut earlier = versions
-        .all
-        .iter()
-        .filter(|v| v.version != versions.present);
-    let wanted = match request.version {
-        Some(version) => versions.find(version)?,
-        None => earlier
-            .next()
-            .ok_or_else(|| conflict(format!("the policy `{name}` has no earlier version")))?,
-    };
-    if wanted.version == versions.present {
-        return Err(conflict(format!(
-            "{} is the present version: `tollgate policy history {name}` shows the earlier ones",
-            wanted.version
-        )));
-    }
+    let target = request.target(&versions.rows().await);
+    let wanted = versions.find(target.map_err(|why| conflict(why.to_string()))?)?;
     // What "the one before" means depends on the present one, so that must not change meanwhile.
     let expected = request.if_version.unwrap_or(versions.present);
     let document = wanted.body.clone().unwrap_or_else(|| Arc::from(&[][..]));
     let (action, texts) = ("policy.rollback", Some(document));
-    control::change_policy(state, caller, (action, name), texts, Some(expected)).await
+    let writer = Writer {
+        allows_shadow: request.allow_shadow,
+        ..control::writer(state, caller)
+    };
+    control::change_policy(
+        state,
+        caller,
+        &writer,
+        (action, name),
+        texts,
+        Some(expected),
+    )
+    .await
 }
 
 /// The versions of one policy.
@@ -206,6 +215,21 @@ impl Versions {
             all,
             present: version,
         })
+    }
+
+    /// The documents are read on another thread, because a policy may take long to compile.
+    async fn rows(&self) -> Vec<PolicyVersion> {
+        let (all, present) = (self.all.clone(), self.present);
+        let row = move |resource: Resource| PolicyVersion {
+            version: resource.version,
+            is_present: resource.version == present,
+            changed: rfc3339(resource.changed_ms),
+            revision: resource.body.as_deref().and_then(compare::revision),
+            mode: resource.body.as_deref().and_then(shadow::mode),
+            by: resource.by,
+        };
+        let rows = spawn_blocking(move || all.into_iter().map(row).collect());
+        rows.await.unwrap_or_default()
     }
 
     fn find(&self, version: u64) -> Result<&Resource, AdminError> {

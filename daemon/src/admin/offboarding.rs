@@ -46,6 +46,7 @@ pub(super) async fn offboard(
         kind: Kind::Grant,
         name: id.clone(),
         if_version: None,
+        allow_shadow: false,
     };
     let written = control::put(state, caller, put, document.to_string().as_bytes()).await?;
     // Whoever has signed in again meanwhile loses that too.

@@ -516,6 +516,7 @@ fn queries_are_read_as_they_are_written() {
         kind: Kind::Policy,
         name: "a.b-c_d".into(),
         if_version: Some(0),
+        allow_shadow: false,
     });
     assert_eq!(
         (put.kind, &*put.name, put.if_version),

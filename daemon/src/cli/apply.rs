@@ -23,6 +23,7 @@ A grant's file has no token: `tollgate grant rotate NAME` prints one. A revoked 
 Examples:
   tollgate apply gateway/ --dry-run --prune
   tollgate apply gateway/ --prune
+  tollgate apply gateway/ --allow-shadow
   tollgate apply gateway/ --pack | kubectl exec -i tollgate-0 -- tollgate apply - --prune";
 
 const FOLDERS: [(&str, Kind); 4] = [
@@ -46,8 +47,11 @@ pub struct ApplyArgs {
     /// Delete what is stored and is not in the folder; revoked grants stay
     #[arg(long)]
     prune: bool,
+    /// Let a policy in shadow mode replace an enforced one that grants use
+    #[arg(long)]
+    allow_shadow: bool,
     /// Print the folder as one document, for `tollgate apply -` on another machine
-    #[arg(long, conflicts_with_all = ["dry_run", "prune"])]
+    #[arg(long, conflicts_with_all = ["dry_run", "prune", "allow_shadow"])]
     pack: bool,
     #[command(flatten)]
     gateway: Gateway,
@@ -74,6 +78,7 @@ pub fn run(args: &ApplyArgs) -> anyhow::Result<ExitCode> {
         dry_run,
         prune,
         create: false,
+        allow_shadow: args.allow_shadow,
     };
     let applied = gateway.call_with(&request, body.into());
     let applied = applied.map_err(|error| match error.downcast_ref() {

@@ -193,6 +193,7 @@ fn furnish(socket: &Path, documents: Vec<Document>) -> anyhow::Result<()> {
             kind,
             name: name.to_owned(),
             if_version: None,
+            allow_shadow: false,
         };
         let written = runtime.block_on(admin::call_with(socket, &request, text.into()))?;
         ensure!(written.active, "`{name}` did not become active");

@@ -4,12 +4,13 @@ mod draft;
 mod history;
 
 use super::resources::{self, Delete, Destination, List, Show};
-use proto::control::Kind;
+use proto::{admin::control as api, control::Kind};
 use std::{path::PathBuf, process::ExitCode};
 
 const PUT_EXAMPLES: &str = "Examples:
   tollgate policy put payments payments.yaml --dry-run
-  tollgate policy put payments payments.yaml --if-version 41";
+  tollgate policy put payments payments.yaml --if-version 41
+  tollgate policy put payments trial.yaml --allow-shadow";
 
 /// Arguments of `tollgate policy`.
 #[derive(Debug, clap::Args)]
@@ -49,19 +50,16 @@ struct Put {
     /// Show what would change, and for which grants; change nothing
     #[arg(long)]
     dry_run: bool,
+    /// Let a policy in shadow mode replace an enforced one that grants use
+    #[arg(long)]
+    allow_shadow: bool,
 }
 
 /// Runs `tollgate policy`.
 pub fn run(args: PolicyArgs) -> anyhow::Result<ExitCode> {
     match args.command {
         Command::Draft(args) => draft::run(&args),
-        Command::Put(put) => {
-            let text = resources::read(&put.file)?.into_bytes();
-            match put.dry_run {
-                true => history::dry_run(&put.destination, text),
-                false => resources::put_at(Kind::Policy, &put.destination, text),
-            }
-        }
+        Command::Put(args) => put(&args),
         Command::History(args) => history::history(&args),
         Command::Rollback(args) => history::rollback(&args),
         Command::Delete(args) => resources::delete(Kind::Policy, &args),
@@ -69,4 +67,20 @@ pub fn run(args: PolicyArgs) -> anyhow::Result<ExitCode> {
         Command::List(args) => resources::list(Kind::Policy, &args),
         Command::Show(args) => resources::show(Kind::Policy, &args),
     }
+}
+
+fn put(args: &Put) -> anyhow::Result<ExitCode> {
+    let to = &args.destination;
+    let document = resources::read(&args.file)?.into_bytes();
+    if args.dry_run {
+        return history::dry_run(to, document, args.allow_shadow);
+    }
+    let request = api::Put {
+        kind: Kind::Policy,
+        name: to.name.clone(),
+        if_version: to.if_version,
+        allow_shadow: args.allow_shadow,
+    };
+    let written = to.gateway.call_with(&request, document.into())?;
+    resources::report(&to.gateway, &format!("policy {}: put", to.name), &written)
 }

@@ -153,6 +153,7 @@ pub(super) fn put(
         kind,
         name: name.to_owned(),
         if_version,
+        allow_shadow: false,
     };
     gateway.call_with(&request, Bytes::from(body))
 }

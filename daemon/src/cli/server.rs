@@ -158,6 +158,7 @@ fn put(args: &Put) -> anyhow::Result<ExitCode> {
         dry_run: true,
         prune: false,
         create: false,
+        allow_shadow: false,
     };
     let tried = gateway.call_with(&request, serde_json::to_vec(&Folder { documents })?.into());
     if args.dry_run {

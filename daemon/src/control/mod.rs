@@ -24,6 +24,7 @@ mod manager;
 mod patch_tests;
 pub mod plan;
 pub(crate) mod review;
+pub(crate) mod shadow;
 pub mod stops;
 #[cfg(test)]
 mod tests;
@@ -33,6 +34,7 @@ mod write;
 pub(crate) use builder::unstartable_commands;
 pub use check::Objection;
 pub use manager::{ReloadState, Targets, VIEW_REQUESTS_MAX, ViewManager, ViewRequest};
+pub use shadow::EndsEnforcement;
 pub use write::{WriteError, Writer};
 
 /// What the warning says of a command that this node may not start.

@@ -4,6 +4,7 @@
 use super::{
     Objection, ReloadState, ViewRequest, exceptions, imported,
     plan::{self, has_who},
+    shadow::{self, EndsEnforcement},
 };
 use crate::{clock, config::resource::GENERATION, view::ActiveView};
 use cluster::{
@@ -19,6 +20,7 @@ use serde_json::{Map, Value};
 use std::{cell::RefCell, sync::Arc, time::Duration};
 use tokio::{
     sync::{mpsc, oneshot},
+    task::spawn_blocking,
     time::{sleep, timeout},
 };
 
@@ -40,6 +42,8 @@ pub struct Writer<'a> {
     pub reloads: &'a ReloadState,
     /// The operator, as it is replicated.
     pub by: String,
+    /// The operator has said that a policy in shadow mode may replace an enforced one.
+    pub allows_shadow: bool,
 }
 
 /// Why nothing was written, or may have been.
@@ -49,6 +53,8 @@ pub enum WriteError {
     Objection(#[from] Objection),
     #[error(transparent)]
     Cluster(#[from] Error),
+    #[error(transparent)]
+    Shadow(#[from] EndsEnforcement),
     #[error("its version is {version} and not {expected}: see what changed and try again")]
     Changed {
         /// Now; 0: there is none.
@@ -308,6 +314,9 @@ impl Writer<'_> {
                 return Err(WriteError::Unfit(why));
             }
         }
+        if !self.allows_shadow {
+            self.keep_enforcement(&changes).await?;
+        }
         let (reply, replied) = oneshot::channel();
         let checked = async {
             let request = ViewRequest::Check { changes, reply };
@@ -321,6 +330,30 @@ impl Writer<'_> {
                 "this node is too busy to check it: nothing was done, try again".into(),
             )),
         }
+    }
+
+    /// Fails if a change puts an enforced policy that grants use into shadow mode.
+    async fn keep_enforcement(&self, changes: &[Change]) -> Result<(), WriteError> {
+        let control = self.control();
+        for change in changes.iter().filter(|change| change.kind == Kind::Policy) {
+            let stored = control.get(Kind::Policy, &change.name);
+            let old = stored.and_then(|stored| stored.body.clone());
+            let Some((old, new)) = old.zip(change.body.clone()) else {
+                continue;
+            };
+            let compared = spawn_blocking(move || shadow::replaces_enforced(&old, &new));
+            if !compared.await.map_err(|_| Objection::Stopping)? {
+                continue;
+            }
+            // Another node may just have stored a grant that has the policy.
+            let newest = self.newest().await?;
+            let is_current = self.wait(newest.version(), Vec::new()).await.active;
+            let view = self.views.load().filter(|_| is_current);
+            if view.is_none_or(|view| shadow::is_used(&view, &newest, &change.name)) {
+                return Err(EndsEnforcement(change.name.clone()).into());
+            }
+        }
+        Ok(())
     }
 
     /// A resource that this node does not know may exist all the same, until the newest version is known.

@@ -349,6 +349,38 @@ fn a_concurrent_change_is_noticed_and_merged_where_it_can_be() {
 }
 
 #[test]
+fn shadow_mode_replaces_an_enforced_policy_only_with_a_ticked_box() {
+    let gate = Gate::start("servers: { s: { url: 'http://127.0.0.1:1/mcp' } }\n");
+    put(&gate, EMPTY);
+    operator::done(&gate, &["grant", "create", "--server", "s=p"]);
+    let is_shadow = || stored(&gate).0.contains("shadow");
+    let mut tab = Screen::of(&gate);
+    tab.open(EDIT)
+        .set("text", &format!("{EMPTY}mode: shadow\n"))
+        .press("review")
+        .says("Stop enforcing this policy");
+    tab.set("allow_shadow", "false")
+        .press("save")
+        .says("Not saved");
+    assert!(!is_shadow());
+    tab.set("allow_shadow", "true").press("save");
+    assert!(is_shadow());
+
+    let trial = operator::done(&gate, &["policy", "history", "p", "--json"]);
+    let trial = trial.parse::<Value>().unwrap()["versions"][0]["version"].clone();
+    put(&gate, EMPTY);
+    for (is_ticked, said) in [(false, "Not rolled back"), (true, "is rolled back")] {
+        tab.open(&format!("policies/history?name=p&version={trial}"))
+            .says("This allows more");
+        tab.use_form("rollback")
+            .set("allow_shadow", &is_ticked.to_string())
+            .press("")
+            .says(said);
+        assert_eq!(is_shadow(), is_ticked);
+    }
+}
+
+#[test]
 fn a_policy_is_rolled_back_and_deleted() {
     let gate = Gate::start("");
     put(&gate, &format!("# the first\n{EMPTY}"));

@@ -214,3 +214,102 @@ fn apply_and_check_name_an_unknown_approver_in_a_policy_that_no_grant_has() {
         assert_eq!(said.matches(&warning).count(), 1, "{said}");
     }
 }
+
+const SHADOW: &str = "version: '1'\ndefault: deny\nmode: shadow\n";
+
+/// A gateway whose grant `shop` has the enforced policy `p`, and a test of whether `p` denies.
+fn enforcing(upstream: &test_server::Running) -> (Gate, impl Fn() -> bool + use<>) {
+    let url = upstream.url();
+    let gate = Gate::start(&format!("servers: {{ s: {{ url: '{url}' }} }}\n"));
+    done(put(&gate, &policy(5), &[]));
+    let operator = operator::Operator::today(gate.path("admin/admin.sock"));
+    let client = gate.client("s", &operator.token("grant create --id shop --server s=p"));
+    let denies = move || client.call("delete_account", json!({})).denial().is_some();
+    (gate, denies)
+}
+
+#[test]
+fn a_trial_replaces_an_enforced_policy_only_if_the_operator_says_so() {
+    let upstream = upstream();
+    let (gate, denies) = enforcing(&upstream);
+    let folder = tempfile::TempDir::new().unwrap();
+    std::fs::create_dir(folder.path().join("policies")).unwrap();
+    let file = folder.path().join("policies/p.yaml");
+    std::fs::write(&file, SHADOW).unwrap();
+    let (folder, file) = (folder.path().to_str().unwrap(), file.to_str().unwrap());
+    for command in [&["policy", "put", "p", file][..], &["apply", folder]] {
+        let run = |more: &[&str]| ask(&gate, &[command, more].concat());
+        refused(run(&[]), "add --allow-shadow");
+        refused(run(&["--dry-run"]), "add --allow-shadow");
+        done(run(&["--dry-run", "--allow-shadow"]));
+        assert!(denies(), "{command:?}");
+        done(run(&["--allow-shadow"]));
+        assert!(!denies(), "{command:?}");
+        // A trial that has begun goes on without the flag.
+        done(put(&gate, &format!("# again\n{SHADOW}"), &[]));
+        done(put(&gate, &policy(5), &[]));
+    }
+    done(ask(&gate, &["grant", "revoke", "shop"]));
+    done(put(&gate, SHADOW, &[]));
+}
+
+#[test]
+fn a_rollback_skips_trials_and_says_first_what_it_allows() {
+    let upstream = upstream();
+    let (gate, denies) = enforcing(&upstream);
+    done(put(&gate, SHADOW, &["--allow-shadow"]));
+    done(put(&gate, &policy(3), &[]));
+    let rows = versions(&gate);
+    let modes: Vec<_> = rows.iter().map(|row| row["mode"].clone()).collect();
+    assert_eq!(modes, ["enforce", "shadow", "enforce"]);
+    let table = done(ask(&gate, &["policy", "history", "p"]));
+    assert!(
+        table.contains("MODE") && table.contains("shadow"),
+        "{table}"
+    );
+
+    let rollback = |more: &[&str]| ask(&gate, &[&["policy", "rollback", "p"], more].concat());
+    let said = done(rollback(&[]));
+    assert!(
+        said.trim_start().starts_with("warning: going back"),
+        "{said}"
+    );
+    let document = || reply(&gate, &["policy", "show", "p"])["document"].clone();
+    assert_eq!(document(), policy(5));
+    let said = done(rollback(&[]));
+    assert!(!said.contains("allows more"), "{said}");
+
+    let trial = rows[1]["version"].as_u64();
+    let number = trial.unwrap().to_string();
+    refused(rollback(&[&number]), "add --allow-shadow");
+    refused(rollback(&[&number, "--dry-run"]), "add --allow-shadow");
+    let by_api = |version| {
+        let request = proto::admin::policies::Rollback {
+            name: "p".into(),
+            version,
+            if_version: None,
+            allow_shadow: false,
+        };
+        operator::admin(&gate, &request)
+    };
+    let refusal = by_api(trial).unwrap_err().to_string();
+    assert!(refusal.contains("is in shadow mode"), "{refusal}");
+    assert!(denies());
+    done(rollback(&[&number, "--allow-shadow"]));
+    assert!(!denies());
+
+    done(put(&gate, &policy(1), &[]));
+    by_api(None).unwrap();
+    assert_eq!(document(), policy(3));
+}
+
+#[test]
+fn a_rollback_does_not_fall_back_to_a_trial_for_want_of_another_version() {
+    let gate = Gate::start("");
+    done(put(&gate, SHADOW, &[]));
+    done(put(&gate, &policy(1), &[]));
+    refused(
+        ask(&gate, &["policy", "rollback", "p"]),
+        "all in shadow mode",
+    );
+}

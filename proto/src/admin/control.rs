@@ -49,6 +49,9 @@ pub struct Put {
     pub name: String,
     /// Changes the resource only if it has this version; 0: only if there is none.
     pub if_version: Option<u64>,
+    /// Lets a policy in shadow mode replace an enforced one that grants use.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub allow_shadow: bool,
 }
 
 /// Deletes a document from the cluster.
@@ -78,6 +81,9 @@ pub struct Apply {
     /// resource with one of the names exists.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub create: bool,
+    /// Lets a policy in shadow mode replace an enforced one that grants use.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub allow_shadow: bool,
 }
 
 /// The body of [`Apply`].

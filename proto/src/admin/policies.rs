@@ -27,6 +27,10 @@ pub struct Compared {
     /// The first grants that have the policy.
     pub grants: Vec<String>,
     pub grants_total: usize,
+    /// A policy in shadow mode would replace an enforced one that grants use, so storing it needs
+    /// `allow_shadow`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub ends_enforcement: bool,
     /// Warnings and notes about the document.
     pub remarks: Vec<String>,
 }
@@ -56,6 +60,37 @@ pub struct PolicyVersion {
     pub by: String,
     /// None: it cannot be read.
     pub revision: Option<String>,
+    /// None: it cannot be read.
+    #[serde(default)]
+    pub mode: Option<PolicyMode>,
+}
+
+impl PolicyVersion {
+    pub fn is_shadow(&self) -> bool {
+        self.mode == Some(PolicyMode::Shadow)
+    }
+
+    /// Whether a rollback that names no version may bring this one back.
+    pub fn is_fallback(&self) -> bool {
+        !self.is_present && !self.is_shadow()
+    }
+}
+
+/// Whether a policy denies calls, or only records what it would deny.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum PolicyMode {
+    Enforce,
+    Shadow,
+}
+
+impl PolicyMode {
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Enforce => "enforce",
+            Self::Shadow => "shadow",
+        }
+    }
 }
 
 /// Stores an earlier version of a policy as its newest.
@@ -63,8 +98,52 @@ pub struct PolicyVersion {
 #[serde(deny_unknown_fields)]
 pub struct Rollback {
     pub name: String,
-    /// None: the one before the present one.
+    /// None: the latest earlier one that is not in shadow mode.
     pub version: Option<u64>,
     /// Only if this is the present version.
     pub if_version: Option<u64>,
+    /// Lets `version` name a version in shadow mode.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub allow_shadow: bool,
+}
+
+impl Rollback {
+    /// The version that this brings back. `versions` are the policy's, newest first.
+    pub fn target(&self, versions: &[PolicyVersion]) -> Result<u64, RollbackRefusal> {
+        let name = || self.name.clone();
+        let Some(version) = self.version else {
+            return match versions.iter().find(|row| row.is_fallback()) {
+                Some(row) => Ok(row.version),
+                None if versions.iter().all(|row| row.is_present) => {
+                    Err(RollbackRefusal::NoEarlier(name()))
+                }
+                None => Err(RollbackRefusal::OnlyShadows(name())),
+            };
+        };
+        match versions.iter().find(|row| row.version == version) {
+            Some(row) if row.is_present => Err(RollbackRefusal::Present(name(), version)),
+            Some(row) if row.is_shadow() && !self.allow_shadow => {
+                Err(RollbackRefusal::Shadow(version))
+            }
+            Some(_) | None => Ok(version),
+        }
+    }
+}
+
+/// Why a policy, whose name the variants have, is not rolled back.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub enum RollbackRefusal {
+    #[error("the policy `{0}` has no earlier version")]
+    NoEarlier(String),
+    #[error(
+        "the earlier versions of `{0}` are all in shadow mode: see `tollgate policy history {0}`, \
+         and name one with --allow-shadow"
+    )]
+    OnlyShadows(String),
+    #[error("{1} is the present version: `tollgate policy history {0}` shows the earlier ones")]
+    Present(String, u64),
+    #[error(
+        "version {0} is in shadow mode, and so denies nothing: if that is meant, add --allow-shadow"
+    )]
+    Shadow(u64),
 }

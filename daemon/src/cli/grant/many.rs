@@ -160,6 +160,7 @@ pub(super) fn create(path: &Path, defaults: &New, gateway: &Gateway) -> anyhow::
             dry_run: false,
             prune: false,
             create: true,
+            allow_shadow: false,
         };
         let stored = gateway.call_with(&request, serde_json::to_vec(&Folder { documents })?.into());
         if stored.as_ref().err().is_none_or(may_be_done) {

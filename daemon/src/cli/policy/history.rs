@@ -1,13 +1,20 @@
 //! `tollgate policy put --dry-run`, `history` and `rollback`
 
-use crate::cli::{
-    resources::{self, Destination},
-    status::Gateway,
-    table::table,
+use crate::{
+    cli::{
+        protect::confirm,
+        resources::{self, Destination},
+        status::Gateway,
+        table::table,
+    },
+    control::EndsEnforcement,
 };
 use anyhow::ensure;
-use proto::admin::policies::{ComparePolicy, GetHistory, History, Rollback};
-use std::process::ExitCode;
+use proto::admin::policies::{ComparePolicy, GetHistory, History, PolicyMode, Rollback};
+use std::{
+    io::{self, IsTerminal as _},
+    process::ExitCode,
+};
 
 pub const HISTORY_EXAMPLES: &str = "Examples:
   tollgate policy history payments
@@ -15,10 +22,12 @@ pub const HISTORY_EXAMPLES: &str = "Examples:
 
 pub const ROLLBACK_EXAMPLES: &str = "\
 The earlier document becomes a new version, so a second rollback undoes the first.
+If the rollback allows more, the command says so first, and in a terminal asks whether to go on.
 
 Examples:
   tollgate policy rollback payments
-  tollgate policy rollback payments 41 --dry-run";
+  tollgate policy rollback payments 41 --dry-run
+  tollgate policy rollback payments 42 --allow-shadow";
 
 #[derive(Debug, clap::Args)]
 pub(super) struct HistoryArgs {
@@ -35,16 +44,26 @@ pub(super) struct HistoryArgs {
 pub(super) struct RollbackArgs {
     #[command(flatten)]
     destination: Destination,
-    /// The version, as `history` shows it [default: the one before the present one]
+    /// The version, as `history` shows it [default: the latest earlier one that is not in shadow mode]
     #[arg(value_name = "VERSION")]
     wanted: Option<u64>,
     /// Show what would change, and for which grants; change nothing
     #[arg(long)]
     dry_run: bool,
+    /// Let VERSION be one in shadow mode, which denies nothing
+    #[arg(long)]
+    allow_shadow: bool,
+    /// Do not ask before a rollback that allows more
+    #[arg(long, short)]
+    yes: bool,
 }
 
 /// Fails where the put would.
-pub(super) fn dry_run(to: &Destination, document: Vec<u8>) -> anyhow::Result<ExitCode> {
+pub(super) fn dry_run(
+    to: &Destination,
+    document: Vec<u8>,
+    allows_shadow: bool,
+) -> anyhow::Result<ExitCode> {
     let (name, gateway) = (&to.name, &to.gateway);
     let request = ComparePolicy { name: name.clone() };
     let compared = gateway.call_with(&request, document.into())?;
@@ -55,6 +74,10 @@ pub(super) fn dry_run(to: &Destination, document: Vec<u8>) -> anyhow::Result<Exi
     ensure!(
         compared.version.is_some() || compared.old_revision.is_none(),
         "the policy `{name}` is in the node's files: change it there"
+    );
+    ensure!(
+        allows_shadow || !compared.ends_enforcement,
+        EndsEnforcement(name.clone())
     );
     let version = compared.version.unwrap_or(0);
     ensure!(
@@ -80,26 +103,41 @@ pub(super) fn history(args: &HistoryArgs) -> anyhow::Result<ExitCode> {
 
 pub(super) fn rollback(args: &RollbackArgs) -> anyhow::Result<ExitCode> {
     let to = &args.destination;
-    if args.dry_run {
-        let history = |version| {
-            let name = to.name.clone();
-            to.gateway.call(&GetHistory { name, version })
-        };
-        let mut earlier = history(None)?.versions.into_iter();
-        let before = earlier.find(|row| !row.is_present).map(|row| row.version);
-        let version = args.wanted.or(before);
-        ensure!(
-            version.is_some(),
-            "the policy `{}` has no earlier version",
-            to.name
-        );
-        return dry_run(to, history(version)?.document.unwrap_or_default().into());
-    }
-    let written = to.gateway.call(&Rollback {
-        name: to.name.clone(),
+    let name = &to.name;
+    let history = |version| {
+        let name = name.clone();
+        to.gateway.call(&GetHistory { name, version })
+    };
+    let mut request = Rollback {
+        name: name.clone(),
         version: args.wanted,
         if_version: to.if_version,
-    })?;
+        allow_shadow: args.allow_shadow,
+    };
+    let versions = history(None)?.versions;
+    let version = request.target(&versions)?;
+    let document = history(Some(version))?.document.unwrap_or_default();
+    if args.dry_run {
+        return dry_run(to, document.into(), args.allow_shadow);
+    }
+    let comparison = ComparePolicy { name: name.clone() };
+    let compared = to.gateway.call_with(&comparison, document.into())?;
+    if !compared.allowing_more.is_empty() {
+        remark!("warning: going back to version {version} allows more:");
+        for difference in &compared.allowing_more {
+            remark!("  {difference}");
+        }
+        if !args.yes && io::stdin().is_terminal() {
+            confirm("Roll back?", "add --yes")?;
+        }
+    }
+    // The rollback must be the one that was announced, whatever others store meanwhile.
+    let present = versions.iter().find(|row| row.is_present);
+    request.version = Some(version);
+    request
+        .if_version
+        .get_or_insert(present.map_or(0, |row| row.version));
+    let written = to.gateway.call(&request)?;
     let done = format!("policy {}: rolled back", to.name);
     resources::report(&to.gateway, &done, &written)
 }
@@ -112,13 +150,14 @@ fn history_text(history: &History) -> String {
         [
             row.version.to_string(),
             row.revision.clone().unwrap_or_else(|| "(errors)".into()),
+            row.mode.map_or("", PolicyMode::as_str).to_owned(),
             row.changed.clone(),
             row.by.clone(),
             if row.is_present { "present" } else { "" }.into(),
         ]
     });
     let text = table(
-        &["VERSION", "REVISION", "CHANGED", "BY", "STATE"],
+        &["VERSION", "REVISION", "MODE", "CHANGED", "BY", "STATE"],
         &[0],
         rows,
     );

@@ -239,6 +239,7 @@ pub(super) async fn save(visit: Visit) -> Reply {
             kind: Kind::Grant,
             name,
             if_version: Some(0),
+            allow_shadow: false,
         };
         match visit.call_with(put, document.to_string()).await {
             Ok(written) => {

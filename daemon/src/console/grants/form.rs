@@ -423,6 +423,7 @@ pub(super) async fn save(visit: Visit) -> Reply {
                 kind: Kind::Grant,
                 name: name.clone(),
                 if_version: Some(0),
+                allow_shadow: false,
             };
             let servers: Vec<_> = terms.servers.keys().map(String::as_str).collect();
             match (visit.call_with(put, document.to_string()).await, &who) {

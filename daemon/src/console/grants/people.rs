@@ -160,6 +160,7 @@ pub(super) async fn revoke(visit: Visit) -> Reply {
                     kind: Kind::Grant,
                     name: name.clone(),
                     if_version: None,
+                    allow_shadow: false,
                 },
                 document.to_string(),
             )

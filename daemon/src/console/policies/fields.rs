@@ -28,6 +28,8 @@ pub(super) struct State {
     /// The version that the text began as; 0: none.
     pub version: u64,
     pub text: String,
+    /// The box that lets a text in shadow mode replace an enforced one is ticked.
+    pub allows_shadow: bool,
     pub server: String,
     /// Why the server did not list its tools. It is not asked again with each key that is pressed.
     pub unreached: String,
@@ -165,6 +167,7 @@ impl Sent {
                 is_new: !text("new").is_empty(),
                 version: text("version").parse().unwrap_or(0),
                 text: readable(&text("text")),
+                allows_shadow: text("allow_shadow") == "true",
                 server: text("server"),
                 unreached: if asks_again {
                     String::new()

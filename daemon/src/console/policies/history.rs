@@ -7,7 +7,7 @@ use crate::console::{
 };
 use crate::policy_form::readable;
 use maud::{Markup, html};
-use proto::admin::policies::{ComparePolicy, GetHistory, PolicyVersion, Rollback};
+use proto::admin::policies::{ComparePolicy, GetHistory, PolicyMode, PolicyVersion, Rollback};
 use serde::Deserialize;
 
 #[derive(Deserialize)]
@@ -16,6 +16,8 @@ struct Wanted {
     version: Option<u64>,
     /// The present version, as the page knew it.
     present: Option<u64>,
+    #[serde(default)]
+    allow_shadow: bool,
 }
 
 /// The text of one version of a policy, if it is still kept.
@@ -49,12 +51,12 @@ pub(super) async fn show(visit: Visit) -> Reply {
         .iter()
         .find(|one| one.is_present)
         .map(|one| one.version);
-    // Whoever comes here mostly wants the version before the present one.
+    // Whoever comes here mostly wants the last enforced version before the present one.
     let chosen = match version {
         Some(version) => versions.iter().find(|one| one.version == version),
         None => versions
             .iter()
-            .find(|one| !one.is_present)
+            .find(|one| one.is_fallback())
             .or(versions.first()),
     };
     let shown = match chosen {
@@ -68,8 +70,9 @@ pub(super) async fn show(visit: Visit) -> Reply {
                     li { div {
                         a.name href=(visit.here_with("version", &one.version.to_string()))
                             aria-current=[(Some(one) == chosen).then_some("true")] { (title(&versions, one)) }
-                        span.clip.muted.small { (words::relative_text(&one.changed)) " by " (ui::author(&one.by)) }
+                        span.clip.muted.small { @if one.mode == Some(PolicyMode::Enforce) { "Enforced, " } (words::relative_text(&one.changed)) " by " (ui::author(&one.by)) }
                     }
+                    @if one.is_shadow() { (ui::badge(Tone::Warn, "shadow")) }
                     @if one.is_present { (ui::badge(Tone::Good, "present")) } }
                 }
             } }
@@ -114,15 +117,21 @@ async fn version_of(
     };
     let difference = aside(move || diff::show(&now, &document)).await;
     let version = chosen.version.to_string();
+    let allows_more = matches!(&compared, Ok(compared) if !compared.allowing_more.is_empty());
     let roll_back = Confirm {
         id: "roll-back",
         verb: "Roll back",
         question: &format!("Roll {name} back to this version?"),
-        consequence: "It applies to the next call of every grant that has this policy.",
+        consequence: if allows_more {
+            "This allows more, from the next call of every grant that has this policy."
+        } else {
+            "It applies to the next call of every grant that has this policy."
+        },
         action: &visit.url("policies/rollback"),
         fields: html! {
             (visit.token()) (hidden("name", name)) (hidden("version", &version))
             (hidden("present", &present.unwrap_or(0).to_string()))
+            @if chosen.is_shadow() { (review::shadow_consent()) }
         },
     };
     let actions = html! {
@@ -147,11 +156,13 @@ pub(super) async fn roll_back(visit: Visit) -> Reply {
         name,
         version,
         present,
+        allow_shadow,
     } = visit.form()?;
     let rollback = Rollback {
         name: name.clone(),
         version,
         if_version: present,
+        allow_shadow,
     };
     let url = |page| visit.url_with(page, &[("name", &name)]);
     match visit.call(rollback).await {

@@ -11,7 +11,11 @@ use super::{
 use crate::{
     console::{
         Page, Reply, Section, Visit, servers,
-        ui::{self, Icon, Tone, field::hidden, words},
+        ui::{
+            self, Icon, Tone,
+            field::{checkbox, hidden},
+            words,
+        },
     },
     policy_form::merge,
 };
@@ -75,6 +79,7 @@ pub(super) async fn answer(
             kind: Kind::Policy,
             name: state.name.clone(),
             if_version: Some(state.version),
+            allow_shadow: state.allows_shadow,
         };
         let line_end = if around.has_returns { "\r\n" } else { "\n" };
         match visit
@@ -121,6 +126,8 @@ pub(super) async fn answer(
     let remarks = compared.iter().flat_map(|compared| &compared.remarks);
     let warnings =
         remarks.filter(|remark| matches!(problem_line(remark), Some((Severity::Warning, _))));
+    let may_save = !around.is_from_file() && visit.may::<Put>();
+    let needs_consent = may_save && matches!(&compared, Ok(compared) if compared.ends_enforcement);
     let body = html! {
         form.stack #review method="post" action=(page::action(visit, &state)) data-in-place data-unsaved[!is_same] {
             (page::carried(visit, &state))
@@ -129,6 +136,7 @@ pub(super) async fn answer(
             }
             @if let Some(failure) = &refused { (ui::notice(Tone::Bad, ui::message(&format!("Not saved: {failure}")))) }
             @if let Some(notice) = &overtaken { (notice) }
+            @if needs_consent { (ui::notice(Tone::Warn, shadow_consent())) }
             div.row.bar {
                 button.button name="do" value="update" { (Icon::Back) "Back to the editor" }
                 span.push {}
@@ -151,8 +159,7 @@ pub(super) async fn answer(
             }
             @for warning in warnings.take(WARNINGS_MAX) { (ui::notice(Tone::Warn, ui::message(warning))) }
             @if !is_same { details.more { summary { "Show the change in the policy's text" } div.card { (difference) } } }
-            @let is_copied = around.is_from_file() || !visit.may::<Put>();
-            textarea #changed-text name="text" rows="16" readonly hidden[!is_copied] aria-label="The changed text" { "\n" (state.text) }
+            textarea #changed-text name="text" rows="16" readonly hidden[may_save] aria-label="The changed text" { "\n" (state.text) }
         }
     };
     let is_refused = saves && (refused.is_some() || overtaken.is_some());
@@ -164,6 +171,12 @@ pub(super) async fn answer(
         page.back(servers::url(visit, &state.name), &state.name)
     };
     Ok(page.refused_if(is_refused).into())
+}
+
+/// The box that a form needs to store a policy in shadow mode on purpose.
+pub(super) fn shadow_consent() -> Markup {
+    let label = "Stop enforcing this policy: in shadow mode, the calls that it denies will run.";
+    checkbox("allow_shadow", label, false)
 }
 
 /// What a new policy does, as its differences from one that allows every call.

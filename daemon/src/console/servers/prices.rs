@@ -140,6 +140,7 @@ async fn write(visit: &Visit, form: &PriceForm) -> Result<Written, Failure> {
         kind: Kind::Server,
         name: form.name.clone(),
         if_version: server.version,
+        allow_shadow: false,
     };
     visit.call_with(put, Value::Object(keys).to_string()).await
 }

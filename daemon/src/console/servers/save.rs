@@ -145,6 +145,7 @@ async fn act(
         kind: Kind::Server,
         name: name.to_owned(),
         if_version: Some(form.version.parse().unwrap_or(0)),
+        allow_shadow: false,
     };
     let written = visit.call_with(put, server.to_string()).await?;
     Ok((

@@ -5,6 +5,7 @@ use crate::{
     admin,
     catalog::GuessedTools,
     client_files::read,
+    control::shadow::{self, EndsEnforcement},
     hash::sha256,
     policy_form::draft,
     protect::{
@@ -52,9 +53,14 @@ pub(super) fn save(wraps: &Wraps, request: &Put, document: &[u8]) -> anyhow::Res
     let path = entry.server.policy();
     compile(text, &shown(&path), &entry.server.present_baseline()?)?;
     let _lock = entry.server.lock_files()?;
+    let old = entry.text()?;
     ensure!(
-        request.if_version == Some(version(&entry.text()?)),
+        request.if_version == Some(version(&old)),
         "the policy has changed meanwhile"
+    );
+    ensure!(
+        request.allow_shadow || !shadow::replaces_enforced(old.as_bytes(), document),
+        EndsEnforcement(request.name.clone())
     );
     let whole = server_file::with_policy(&read(&path)?.unwrap_or_default(), text)?;
     entry.server.exceptions_in(&path, &whole)?;
