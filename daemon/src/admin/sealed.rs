@@ -109,6 +109,7 @@ pub(super) async fn survey(
                 kind: Kind::Server,
                 name: server.name.clone(),
                 if_version: Some(server.version),
+                allow_shadow: false,
             };
             Box::pin(control::put(state, caller, put, text.as_bytes())).await?;
         }

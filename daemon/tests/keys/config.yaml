@@ -71,7 +71,7 @@ documents:
       - { id: staff, who: { groups: staff }, servers: { s: p1, t: p1 } }
   # Budgets and restrictions.
   - auth: { issuer: "https://id.example.com", url: "https://gate.example.com", client_id: gate, own_tokens: true, clients: [loopback] }
-    servers: { s: { url: "https://s.example.com", prices: { send: { price: 2, times: args.count } } } }
+    servers: { s: { url: "https://s.example.com", prices: { send: { price: 2, times: args.count, default: 2 } } } }
     policies: { p: { file: files/open.yaml }, p1: { file: files/closed.yaml } }
     grants:
       - { id: staff, who: { groups: staff }, servers: { s: p }, budget: { max: 50, per_person: 5, window: day } }

@@ -211,7 +211,7 @@ impl<'a, F: Facts> Judge<'_, 'a, F> {
             {
                 self.types()?;
             }
-            Step::Budget if request.prices.is_some() && !request.is_resumed => self.budget(),
+            Step::Budget if request.prices.is_some() && !request.is_resumed => self.budget()?,
             Step::Scanners
             | Step::InnerCall
             | Step::Refusals

@@ -1,7 +1,8 @@
-//! What an argument that a call leaves out means in `deny_if`, `approve` and `confirm`.
+//! What an argument that a call leaves out means to the rules that stop or count the call.
 //!
 //! A refund without an amount commonly refunds everything, so "over 100" must not let it pass. The
-//! argument has its schema's default. Without one it may be anything, and so meets every bound.
+//! argument has its schema's default. Without one it may be anything, and so meets every bound,
+//! and cannot be counted.
 
 use super::{
     arguments::{Arguments, index},
@@ -15,7 +16,7 @@ use super::{
 use crate::scan::{Value, value::Type};
 
 /// What the server takes for an argument that a call does not give.
-enum StandIn<'a> {
+pub(super) enum StandIn<'a> {
     /// The tool has no such argument.
     Undeclared,
     Anything,
@@ -69,7 +70,7 @@ pub(super) fn cause<'s>(step: &'s Step, arguments: &mut Arguments<'_>) -> Option
         })
 }
 
-fn stand_in<'a>(
+pub(super) fn stand_in<'a>(
     mut types: &'a ArgumentTypes,
     path: &Path,
     arguments: Option<&'a [u8]>,

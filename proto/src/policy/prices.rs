@@ -2,12 +2,14 @@
 
 use super::{
     arguments::{Arguments, PathTree},
+    missing::{StandIn, stand_in},
     path::Path,
     schema::ArgumentTypes,
 };
 use crate::{
     limit::{Scale, amount::UNITS_MAX},
     names::Names,
+    scan::Value,
 };
 use std::fmt;
 
@@ -15,8 +17,40 @@ use std::fmt;
 #[derive(Clone, Debug, PartialEq)]
 pub struct Price {
     pub units: u64,
-    /// The argument whose whole number multiplies it.
-    pub times: Option<Path>,
+    pub times: Option<CountedArgument>,
+}
+
+/// The argument whose whole number multiplies a price.
+#[derive(Clone, Debug, PartialEq)]
+pub struct CountedArgument {
+    pub path: Path,
+    /// The number for a call without the argument, where the tool's schema does not tell it.
+    pub default: Option<u64>,
+}
+
+impl Price {
+    /// The price of each of the things that the argument at `path` counts.
+    pub fn counted(units: u64, path: Path, default: Option<u64>) -> Self {
+        let times = Some(CountedArgument { path, default });
+        Self { units, times }
+    }
+}
+
+impl CountedArgument {
+    /// The number for a call that leaves the argument out, or gives null.
+    fn if_missing(&self, arguments: Option<&[u8]>, types: Option<&ArgumentTypes>) -> Option<u64> {
+        match types.map(|types| stand_in(types, &self.path, arguments)) {
+            Some(StandIn::Default(declared)) => whole_number(declared).or(self.default),
+            Some(StandIn::DefaultOrAnything(declared)) => {
+                Some(self.default?.max(whole_number(declared).unwrap_or(0)))
+            }
+            Some(StandIn::Anything | StandIn::Undeclared) | None => self.default,
+        }
+    }
+}
+
+fn whole_number(value: Value<'_>) -> Option<u64> {
+    Scale::Integer.units(value.as_number()?).ok()
 }
 
 /// The prices of one server, by the names and patterns of its tools.
@@ -33,6 +67,8 @@ pub struct UnknownCost {
     /// What it costs at least.
     pub least: u64,
     pub why: String,
+    /// The call leaves out the counted argument, so a `default` in the price would settle the cost.
+    pub lacks_default: bool,
 }
 
 impl Prices {
@@ -40,7 +76,7 @@ impl Prices {
         let entries = written.iter().enumerate().map(|(place, (name, price))| {
             let mut paths = PathTree::default();
             if let Some(times) = &price.times {
-                paths.add(times);
+                paths.add(&times.path);
             }
             (name.as_str(), (place, paths))
         });
@@ -60,6 +96,14 @@ impl Prices {
         (self.by_tool.find(tool)).is_some_and(|(place, _)| self.written[*place].0 != "*")
     }
 
+    /// Whether a call leaves out the argument that multiplies its price, so that its cost depends
+    /// on the tool's schema.
+    pub fn needs_schema(&self, tool: &str, arguments: Option<&[u8]>) -> bool {
+        self.by_tool.find(tool).is_some_and(|(_, paths)| {
+            !paths.is_empty() && matches!(Arguments::new(arguments, None, paths).value(0), Ok(None))
+        })
+    }
+
     /// The cost of a call whose `arguments` have passed the scanner. `None`: its tool has no price.
     pub fn cost(
         &self,
@@ -69,28 +113,33 @@ impl Prices {
     ) -> Option<Result<u64, UnknownCost>> {
         let (place, paths) = self.by_tool.find(tool)?;
         let price = &self.written[*place].1;
-        let Some(path) = &price.times else {
+        let Some(times) = &price.times else {
             return Some(Ok(price.units));
         };
-        let no_count = || format!("{path} must be a whole number that is not negative");
-        let count = match Arguments::new(arguments, types, paths).value(0) {
-            Ok(None) => Ok(1),
-            Ok(Some(value)) => {
-                let count = value
-                    .as_number()
-                    .and_then(|own| Scale::Integer.units(own).ok());
-                count.ok_or_else(no_count)
-            }
-            Err(why) => Err(why.explain(path.as_str())),
-        };
-        let cost = count.and_then(|count| {
-            let cost = price.units.checked_mul(count.max(1));
-            cost.filter(|cost| *cost <= UNITS_MAX)
-                .ok_or_else(|| format!("{path} is too large"))
-        });
-        Some(cost.map_err(|why| UnknownCost {
+        let path = &times.path;
+        let unknown = |why| UnknownCost {
             least: price.units,
             why,
+            lacks_default: false,
+        };
+        let count = match Arguments::new(arguments, types, paths).value(0) {
+            Ok(None) => times
+                .if_missing(arguments, types)
+                .ok_or_else(|| UnknownCost {
+                    lacks_default: true,
+                    ..unknown(format!("the call leaves out {path}, so give that argument"))
+                }),
+            Ok(Some(value)) => whole_number(value).ok_or_else(|| {
+                unknown(format!(
+                    "{path} must be a whole number that is not negative"
+                ))
+            }),
+            Err(why) => Err(unknown(why.explain(path.as_str()))),
+        };
+        Some(count.and_then(|count| {
+            let cost = price.units.checked_mul(count.max(1));
+            cost.filter(|cost| *cost <= UNITS_MAX)
+                .ok_or_else(|| unknown(format!("{path} is too large")))
         }))
     }
 }
@@ -101,13 +150,17 @@ impl PartialEq for Prices {
     }
 }
 
-/// `0.04 × args.count`
+/// `0.04 × args.count`, or `0.04 × args.count (default 4)`
 impl fmt::Display for Price {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&Scale::Micro.show(self.units))?;
-        self.times
-            .iter()
-            .try_for_each(|path| write!(f, " × {path}"))
+        if let Some(CountedArgument { path, default }) = &self.times {
+            write!(f, " × {path}")?;
+            if let Some(default) = default {
+                write!(f, " (default {default})")?;
+            }
+        }
+        Ok(())
     }
 }
 
@@ -135,7 +188,10 @@ mod tests {
 
     fn prices() -> Prices {
         let price = |name: &str, units, times: Option<&str>| {
-            let times = times.map(|path| Path::parse(path).unwrap());
+            let times = times.map(|path| CountedArgument {
+                path: Path::parse(path).unwrap(),
+                default: None,
+            });
             (name.to_owned(), Price { units, times })
         };
         Prices::new(vec![
@@ -152,10 +208,33 @@ mod tests {
     }
 
     #[test]
+    fn a_missing_count_has_the_default_of_the_schema_before_that_of_the_price() {
+        for (declared, arguments, stated, expected) in [
+            ("8", "{}", None, Some(8)),
+            ("8", "{}", Some(2), Some(8)),
+            ("null", "{}", None, None),
+            ("null", "{}", Some(2), Some(2)),
+            ("-1", "{}", None, None),
+            (r#""auto""#, "{}", Some(2), Some(2)),
+            // A server may take null for its default, or for anything else.
+            ("8", r#"{"n":null}"#, None, None),
+            ("8", r#"{"n":null}"#, Some(2), Some(8)),
+            ("8", r#"{"n":null}"#, Some(9), Some(9)),
+        ] {
+            let schema = format!(r#"{{"properties":{{"n":{{"default":{declared}}}}}}}"#);
+            let types = ArgumentTypes::read(Value::new(schema.as_bytes()), &mut 100);
+            let price = Price::counted(1, Path::parse("args.n").unwrap(), stated);
+            let prices = Prices::new(vec![("draw".to_owned(), price)]);
+            let cost = prices.cost("draw", Some(arguments.as_bytes()), types.as_ref());
+            assert_eq!(cost.unwrap().ok(), expected, "{schema} {arguments}");
+        }
+    }
+
+    #[test]
     fn a_count_is_a_whole_number_that_every_server_reads_alike() {
         for (arguments, expected) in [
-            ("{}", Some(40)),
-            (r#"{"count":null}"#, Some(40)),
+            ("{}", None),
+            (r#"{"count":null}"#, None),
             (r#"{"count":0}"#, Some(40)),
             (r#"{"count":3.0}"#, Some(120)),
             (r#"{"count":1e2}"#, Some(4_000)),

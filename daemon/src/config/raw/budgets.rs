@@ -46,10 +46,14 @@ pub enum Price {
 pub struct CountedPrice {
     /// What one costs. Required.
     pub price: Money,
-    /// The argument with their number, such as `args.count`. Missing, null and 0 count as one.
-    /// Default: none.
+    /// The argument with their number, such as `args.count`. If a call leaves it out, it has the
+    /// default of the tool's schema. 0 counts as one. Default: none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub times: Option<String>,
+    /// The number for a call without that argument, if the schema has no default for it. Default:
+    /// such a call is denied under a budget.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub default: Option<u64>,
 }
 
 const REMEDY: &str = "write a number such as 0.04, without quotes or a currency";
@@ -91,6 +95,15 @@ impl Serialize for Money {
     }
 }
 
+impl CountedPrice {
+    /// Reads the value of `default`.
+    pub(crate) fn count(text: &str) -> Result<u64, String> {
+        let count = Scale::Integer.units(text).ok().filter(|count| *count > 0);
+        count
+            .ok_or_else(|| "a price's `default` is a count: write a whole number from 1".to_owned())
+    }
+}
+
 impl Price {
     fn read(value: &Any) -> Result<Self, String> {
         let Any::Map(entries) = value else {
@@ -98,19 +111,30 @@ impl Price {
         };
         let mut price = None;
         let mut times = None;
+        let mut default = None;
         for (key, value) in entries {
             match (key.as_str(), &value.value) {
                 ("price", value) => price = Some(Money::read(value)?),
                 ("times", Any::String(path)) => times = Some(path.clone()),
+                ("default", Any::Number(digits)) => default = Some(CountedPrice::count(digits)?),
                 _ => {
                     return Err(format!(
-                        "`{key}` does not fit: write {{ price: 0.04, times: args.count }}"
+                        "`{key}` does not fit: write {{ price: 0.04, times: args.count }}, perhaps with `default: 1`"
                     ));
                 }
             }
         }
         let price = price.ok_or("`price` is missing: write { price: 0.04, times: args.count }")?;
-        Ok(Self::Counted(CountedPrice { price, times }))
+        if default.is_some() && times.is_none() {
+            let why =
+                "`default` needs `times`: write { price: 0.04, times: args.count, default: 1 }";
+            return Err(why.to_owned());
+        }
+        Ok(Self::Counted(CountedPrice {
+            price,
+            times,
+            default,
+        }))
     }
 }
 

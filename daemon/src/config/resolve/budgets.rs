@@ -26,10 +26,10 @@ impl Resolver<'_> {
                     "a price is for one tool or one pattern, without commas or blanks around it",
                 );
             }
-            let (units, times) = match &price.value {
-                raw::Price::Fixed(money) => (money.0, None),
-                raw::Price::Counted(raw::CountedPrice { price, times }) => {
-                    (price.0, times.as_deref())
+            let (units, times, default) = match &price.value {
+                raw::Price::Fixed(money) => (money.0, None, None),
+                raw::Price::Counted(counted) => {
+                    (counted.price.0, counted.times.as_deref(), counted.default)
                 }
             };
             let times = times.and_then(|text| {
@@ -42,7 +42,11 @@ impl Resolver<'_> {
                 }
                 path
             });
-            prices.push((tool.value.clone(), Price { units, times }));
+            let price = match times {
+                Some(path) => Price::counted(units, path, default),
+                None => Price { units, times: None },
+            };
+            prices.push((tool.value.clone(), price));
         }
         Prices::new(prices)
     }

@@ -1,7 +1,7 @@
 //! The card of a server's prices. Its form changes one price, and keeps the rest of the server.
 
 use crate::{
-    config::raw::Money,
+    config::raw::{CountedPrice, Money},
     console::{
         Failure, Reply, Visit, resources,
         ui::{
@@ -34,6 +34,7 @@ struct PriceForm {
     tool: String,
     price: String,
     times: String,
+    default: String,
     remove: bool,
 }
 
@@ -44,6 +45,7 @@ impl PriceForm {
             ("tool", &self.tool),
             ("price", &self.price),
             ("times", &self.times),
+            ("default", &self.default),
         ];
         visit.url_with("servers/show", &query)
     }
@@ -54,10 +56,17 @@ impl PriceForm {
             return Err("Name a tool, or write `*` for all tools.".to_owned());
         }
         let price: Money = self.price.parse()?;
-        Ok(match self.times.trim().trim_start_matches("args.") {
-            "" => json!(price),
-            argument => json!({ "price": price, "times": format!("args.{argument}") }),
-        })
+        let argument = self.times.trim().trim_start_matches("args.");
+        let times = format!("args.{argument}");
+        match (argument, self.default.trim()) {
+            ("", "") => Ok(json!(price)),
+            ("", _) => Err("A default count needs the argument that it stands for.".to_owned()),
+            (_, "") => Ok(json!({ "price": price, "times": times })),
+            (_, count) => {
+                let default = CountedPrice::count(count)?;
+                Ok(json!({ "price": price, "times": times, "default": default }))
+            }
+        }
     }
 }
 
@@ -80,11 +89,12 @@ pub(super) fn card(visit: &Visit, name: &str, document: Option<&str>, tools: &To
             tool: tool.clone(),
             price: price_of(entry),
             times: entry["times"].as_str().unwrap_or_default().to_owned(),
+            default: entry.get("default").map(Value::to_string).unwrap_or_default(),
             remove: false,
         };
         tr {
             td.key { b { (ui::text(tool)) } }
-            td.key { (ui::words::padded(&shown.price, decimals)) @if !shown.times.is_empty() { " × " (ui::text(&shown.times)) } }
+            td.key { (ui::words::padded(&shown.price, decimals)) @if !shown.times.is_empty() { " × " (ui::text(&shown.times)) } @if !shown.default.is_empty() { " (default " (shown.default) ")" } }
             td.num { @if is_editable {
                 form.row.unbroken method="post" action=(action) data-in-place {
                     (visit.token()) (hidden("name", name)) (hidden("tool", tool))
@@ -101,6 +111,7 @@ pub(super) fn card(visit: &Visit, name: &str, document: Option<&str>, tools: &To
             @for warning in tools.warnings.iter().take(LISTED_MAX) { (ui::notice(Tone::Warn, ui::message(&ui::words::capital(warning)))) }
             p.muted {
                 "A grant's budget counts only the calls of tools that have a price."
+                " A call that leaves out the argument has the default of the tool's schema, or else the default count. Without either, a budget denies it."
                 @if document.is_none() { " This server is defined in a file: write its " code { "prices" } " there." }
             }
             @if is_editable {
@@ -109,6 +120,7 @@ pub(super) fn card(visit: &Visit, name: &str, document: Option<&str>, tools: &To
                     (Field::new("tool", "Tool", &form.tool).placeholder("A name, or *").suggest("priced-tools"))
                     (Field::new("price", "Price", &form.price).placeholder("0.04"))
                     (Field::new("times", "Times argument", &form.times).placeholder("none"))
+                    (Field::new("default", "Default count", &form.default).placeholder("none"))
                     button.button { "Set the price" }
                 }
                 datalist #priced-tools { @for tool in &tools.tools { option value=(tool.name) {} } }

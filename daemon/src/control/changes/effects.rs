@@ -377,8 +377,9 @@ fn costs_as_much(was: &Value, is: &Value) -> bool {
         return false;
     };
     let is_kept = |(tool, old): (&String, &Value)| {
-        is.get(tool)
-            .is_some_and(|new| price(new) >= price(old) && new["times"] == old["times"])
+        is.get(tool).is_some_and(|new| {
+            price(new) >= price(old) && ["times", "default"].iter().all(|key| new[key] == old[key])
+        })
     };
     let has_patterns = is.keys().any(|tool| tool.contains('*'));
     was.iter().all(is_kept) && (was.len() == is.len() || !has_patterns)

@@ -81,7 +81,8 @@ fn a_refunded_call_costs_nothing_and_a_change_of_prices_or_max_keeps_the_count()
     eventually("the higher max applies", || {
         draw(&client, json!(1)).denial().is_none()
     });
-    assert_eq!(allowed(&client, "generate_image", 3), 1);
+    let passes = [(); 2].map(|()| draw(&client, json!(1)).denial().is_none());
+    assert_eq!(passes, [true, false]);
 }
 
 #[test]

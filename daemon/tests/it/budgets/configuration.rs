@@ -25,6 +25,13 @@ fn a_wrong_price_or_budget_gets_its_line_and_a_remedy() {
             1,
             "{ price: 0.04, times: args.count }",
         ),
+        ("0.04", r#"0.04,"default":1.5"#, 1, "a whole number from 1"),
+        (
+            "0.25",
+            r#"{"price":1,"default":2}"#,
+            1,
+            "`default` needs `times`",
+        ),
         ("args.count", "count", 1, "such as `args.count`"),
         (
             r#"{"max":77}"#,

@@ -2,6 +2,7 @@
 
 mod charges;
 mod configuration;
+mod defaults;
 mod ended;
 mod loops;
 mod streaks;

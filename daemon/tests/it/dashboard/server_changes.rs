@@ -48,6 +48,28 @@ fn prices_are_set_in_fields_and_those_that_count_nothing_are_named() {
 }
 
 #[test]
+fn a_price_has_a_default_count_that_its_next_edit_keeps() {
+    let server = upstream();
+    let (gate, operator) = storing(&server.url());
+    let mut tab = Screen::of(&gate);
+    for (times, default, said) in [
+        ("", "4", "needs the argument"),
+        ("steps", "many", "a whole number from 1"),
+        ("steps", "4", "0.04 × args.steps (default 4)"),
+    ] {
+        tab.open("servers/show?name=s").use_form(r#"id="price""#);
+        tab.set("tool", "generate_image").set("price", "0.04");
+        tab.set("times", times).set("default", default);
+        tab.press("").says(said);
+    }
+    assert_eq!(
+        document(&operator)["prices"]["generate_image"],
+        json!({ "price": 0.04, "times": "args.steps", "default": 4 })
+    );
+    assert!(tab.html.contains("times=args.steps&amp;default=4#price"));
+}
+
+#[test]
 fn a_change_keeps_the_hidden_query_and_joins_that_of_somebody_else() {
     let server = upstream();
     let (gate, operator) = storing(&format!("{}?tenant=acme", server.url()));

@@ -136,7 +136,7 @@ pub fn unmatched_paths(loaded: &Loaded, declared: &[Declared<'_>]) -> Vec<Proble
 /// Sentences about each `times` that leads to no argument of any of the tools with its price.
 pub fn unmatched_counts(prices: &Prices, tools: &[Declared<'_>]) -> Vec<String> {
     let sentences = prices.written.iter().filter_map(|(name, price)| {
-        let path = price.times.as_ref()?;
+        let path = &price.times.as_ref()?.path;
         // Another entry may have an equal price.
         let has_price = |tool: &str| prices.of(tool).is_some_and(|own| ptr::eq(own, price));
         let priced = tools.iter().filter(|tool| has_price(tool.name));
@@ -148,8 +148,8 @@ pub fn unmatched_counts(prices: &Prices, tools: &[Declared<'_>]) -> Vec<String> 
         let arguments = schemas.first()?.argument_names().join(", ");
         (!schemas.iter().any(|schema| may_have(schema, path))).then(|| {
             format!(
-                "no tool with the price of `{name}` has the argument {path}, so each call counts \
-                 once; the arguments are [{arguments}]"
+                "no tool with the price of `{name}` has the argument {path}, so no call \
+                 gives its count; the arguments are [{arguments}]"
             )
         })
     });
