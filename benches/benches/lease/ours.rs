@@ -40,6 +40,7 @@ fn limit(identity: u128, max: u64) -> Arc<Limit> {
         counts_only: false,
         has_key: false,
         counts_equal_calls: false,
+        variant: None,
         is_read: false,
         wait_ms: 0,
     })

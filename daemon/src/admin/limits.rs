@@ -364,7 +364,21 @@ fn joined_all(
     let at_ms = from.handle.ledger_ms(now);
     let joined = rows.iter().map(|row| {
         let state = from.limiter.named(row.key, now);
-        joined(row, state.as_ref(), known.limit(row.identity), nodes, at_ms)
+        let Some(limit) = known.keyed_limit(row.identity) else {
+            return joined(row, state.as_ref(), None, nodes, at_ms);
+        };
+        // A counter is shown under its limit, with the `max` of its variant while that exists.
+        let has_variant_ended = known.limit(row.identity).is_none();
+        let row = Row {
+            identity: limit.identity,
+            max: if has_variant_ended {
+                limit.max
+            } else {
+                row.max
+            },
+            ..row.clone()
+        };
+        joined(&row, state.as_ref(), Some(limit), nodes, at_ms)
     });
     joined.collect()
 }
@@ -533,6 +547,7 @@ mod tests {
                 counts_only: false,
                 has_key: false,
                 counts_equal_calls: false,
+                variant: None,
                 is_read: false,
                 wait_ms: 0,
             });

@@ -18,12 +18,18 @@ use std::{collections::BTreeMap, sync::Arc};
 #[derive(Default)]
 pub(super) struct Limits {
     by_identity: BTreeMap<Identity, Arc<Limit>>,
+    /// The limits that are no variants of others.
+    by_family: BTreeMap<u64, Identity>,
 }
 
 impl Limits {
     pub(super) fn of(view: &View) -> Self {
         let limits = view.limits();
+        let ordinary = view.limits().filter(|limit| limit.variant.is_none());
         Self {
+            by_family: ordinary
+                .map(|limit| (limit.identity.family(), limit.identity))
+                .collect(),
             by_identity: limits
                 .map(|limit| (limit.identity, limit.clone()))
                 .collect(),
@@ -34,10 +40,17 @@ impl Limits {
         self.by_identity.get(&identity).map(|limit| &**limit)
     }
 
+    /// The limit from whose identity the keys of a variant's counters follow. It is found also if
+    /// the variant has ended. Any other limit stands for itself.
+    pub(super) fn keyed_limit(&self, identity: Identity) -> Option<&Limit> {
+        self.limit(*self.by_family.get(&identity.family())?)
+    }
+
     /// Limits whose label contains this.
     pub(super) fn labelled(&self, text: &str) -> impl Iterator<Item = Identity> {
         let found = self.by_identity.iter();
-        let found = found.filter(move |(_, limit)| limit.label.contains(text));
+        let found =
+            found.filter(move |(_, limit)| limit.variant.is_none() && limit.label.contains(text));
         found.map(|(identity, _)| *identity)
     }
 }
@@ -84,8 +97,8 @@ impl<'a> GrantLimit<'a> {
             let of_budget = budget
                 .into_iter()
                 .flat_map(|own| own.limits())
-                // An exception also has limits of the grant that it extends.
-                .filter(|limit| proto::policy::Budget::grant_of(&limit.label) == Some(&grant.id))
+                // An exception also has `max` of the grant that it extends.
+                .filter(|limit| limit.scope == Scope::Caller || grant.extends().is_none())
                 .map(move |limit| Self {
                     end_ms,
                     owner: &grant.id,

@@ -34,7 +34,7 @@ pub(crate) fn notes(
         let notes = hidden
             .take(NAMED_MAX)
             .chain(escaped.take(NAMED_MAX))
-            .chain(repeated_amount(grant, now_ms));
+            .chain(smaller_amount(grant).or_else(|| repeated_amount(grant, now_ms)));
         all.extend(notes.map(|note| (&*grant.id, note)));
     }
     all
@@ -80,6 +80,17 @@ fn escaped_budget(first: &Grant, second: &Grant) -> Option<String> {
         "a person who also matches `{0}` gets `{1}` at `{server}`, and spends there outside the budget of `{0}`. An exception that `extends` `{0}` stays within it",
         second.id, first.id
     ))
+}
+
+/// Says that an exception has less than its person has without it.
+fn smaller_amount(grant: &Grant) -> Option<String> {
+    let exception = grant.terms.exception.as_ref()?;
+    (exception.per_person? < grant.terms.budget?.per_person?).then(|| {
+        format!(
+            "its `per_person` has no effect, because that of `{}` is higher, and an exception only raises it",
+            exception.extends
+        )
+    })
 }
 
 /// Says that an exception outlasts the present window of its budget.

@@ -28,9 +28,7 @@ pub(super) fn router() -> Router {
 /// `server/policy/tool/counter` as the tool and its counter, and the server.
 fn name(counter: &Counter) -> (String, &str) {
     if let Some(grant) = Budget::grant_of(&counter.limit) {
-        let kind = if Budget::is_extra(&counter.limit) {
-            "Added to a person's budget by"
-        } else if is_of_grant(counter) {
+        let kind = if is_of_grant(counter) {
             "A person's budget in"
         } else {
             "Budget of"

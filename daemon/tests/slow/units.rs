@@ -88,6 +88,7 @@ fn a_million_calls_of_one_unit_on_three_nodes_are_admitted_exactly() {
         counts_only: false,
         has_key: false,
         counts_equal_calls: false,
+        variant: None,
         is_read: false,
         wait_ms: 0,
     });

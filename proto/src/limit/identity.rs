@@ -12,6 +12,19 @@ pub struct HashKey(pub [u8; 16]);
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Identity(pub u128);
 
+impl Identity {
+    /// The identity of a *variant* of this limit, which has the same counters and a `max` of its
+    /// own. `seed` tells the variants apart.
+    pub fn variant(self, seed: Self) -> Self {
+        Self((seed.0 << 64) | u128::from(self.family()))
+    }
+
+    /// The part of the identity that a limit shares with its variants.
+    pub fn family(self) -> u64 {
+        self.0 as u64
+    }
+}
+
 /// A counter's key: identity, scope value and `key` value, hashed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct CounterKey(pub u128);

@@ -132,6 +132,15 @@ pub struct Limit {
     /// How long a call may wait for room, milliseconds; 0: it is denied at once. In shadow mode no
     /// call waits.
     pub wait_ms: u64,
+    /// Set if it is [a variant](Identity::variant) of another limit.
+    pub variant: Option<Variant>,
+}
+
+/// What a variant of a limit has beside its `max`.
+#[derive(Clone, Copy, Debug)]
+pub struct Variant {
+    /// What a caller has spent under this identity moves into the counter that the variant charges.
+    pub takes_over: Identity,
 }
 
 impl Limit {

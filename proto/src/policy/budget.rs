@@ -1,9 +1,8 @@
 //! A grant's budget: one or two limits to which the prices of its calls are charged, at all of its
 //! servers (docs/src/budgets.md).
 //!
-//! The ledger has one `max` for all counters of a limit. An exception that gives one person more
-//! than `per_person` therefore adds a limit for the difference, its *extra*. A call is charged to
-//! the person's ordinary share first, and [`Budget::spill`] moves to the extra what does not fit.
+//! A person has one counter in a grant. The ledger has one `max` for all counters of a limit, so an
+//! exception charges that counter under [a variant](crate::limit::Identity::variant) of the limit.
 
 use super::{
     decision::{Charges, Code, Denial},
@@ -12,7 +11,8 @@ use super::{
 };
 use crate::{
     limit::{
-        Charge, HashKey, Kind, Limit, OnUnreachable, RefundOn, Scale, Scope, Window,
+        Charge, CounterKey, HashKey, Identity, Kind, Limit, OnUnreachable, RefundOn, Scale, Scope,
+        Variant, Window,
         identity::{IdentityParts, counter_key},
     },
     time::rfc3339,
@@ -21,9 +21,6 @@ use std::{fmt, sync::Arc};
 
 /// Stands for the rule in a budget's denials, and for the server in the labels of its limits.
 pub const BUDGET_RULE: &str = "(budget)";
-
-/// The name of the counter that has what an exception adds to a person's share.
-const EXTRA: &str = "extra";
 
 /// A budget as it is written, in millionths.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -39,9 +36,8 @@ pub struct Budget {
     /// All callers of the grant share this limit's one counter, whose scope's value is `grant`.
     pub whole: Option<Arc<Limit>>,
     pub per_person: Option<Arc<Limit>>,
-    /// An exception's extra. If its amount is less than `per_person`, or the grant has none, this
-    /// is instead a further limit that each call is charged to.
-    pub of_exception: Option<Arc<Limit>>,
+    /// Takes the place of `per_person`, and has its counters.
+    raised: Option<Arc<Limit>>,
     generation: u64,
     window: Window,
     secret: HashKey,
@@ -55,12 +51,12 @@ impl Budget {
             grant: grant.into(),
             whole: None,
             per_person: None,
-            of_exception: None,
+            raised: None,
             generation: generation.unwrap_or(0),
             window: terms.window,
             secret: secret.clone(),
         };
-        let limit = |counter, scope, max| empty.limit(counter, [grant, counter], scope, max);
+        let limit = |counter, scope, max| Arc::new(empty.limit(counter, scope, max));
         Self {
             whole: terms.max.map(|max| limit("max", Scope::All, max)),
             per_person: terms
@@ -70,21 +66,29 @@ impl Budget {
         }
     }
 
-    /// The budget of the person with this subject, to whom an exception gives `amount` in all. The
-    /// exception's id is only in the label, so that a later exception goes on with the count.
-    pub fn with_exception(mut self, id: &str, subject: &str, amount: u64) -> Self {
-        let share = self.per_person.as_ref().map(|limit| limit.max);
-        let (name, max) = match share.and_then(|share| amount.checked_sub(share)) {
-            Some(0) => return self,
-            Some(difference) => (EXTRA, difference),
-            None => ("per_person", amount),
+    /// The budget of the person with this subject, to whom an exception gives `amount` in all. That
+    /// never lowers the grant's own `per_person`.
+    pub fn with_exception(mut self, subject: &str, amount: u64) -> Self {
+        // Data of earlier releases has a second counter for the person, under one of these names.
+        let (share, second) = match &self.per_person {
+            Some(share) => (share.max, format!("extra of {subject}")),
+            None => (0, format!("per_person of {subject}")),
         };
-        let counter = format!("{name} of {subject}");
-        self.of_exception = Some(self.limit(&counter, [id, name], Scope::Caller, max));
+        let takes_over = self.identity(&second, Scope::Caller);
+        let ordinary = self.limit("per_person", Scope::Caller, share);
+        self.raised = Some(Arc::new(Limit {
+            identity: ordinary.identity.variant(takes_over),
+            max: amount.max(share),
+            // A node must not keep quota of the higher amount beyond the exception's end.
+            is_read: true,
+            variant: Some(Variant { takes_over }),
+            ..ordinary.clone()
+        }));
+        self.per_person = Some(ordinary.into());
         self
     }
 
-    fn limit(&self, counter: &str, [owner, name]: [&str; 2], scope: Scope, max: u64) -> Arc<Limit> {
+    fn identity(&self, counter: &str, scope: Scope) -> Identity {
         let parts = IdentityParts {
             server: BUDGET_RULE,
             policy: &self.grant,
@@ -95,9 +99,13 @@ impl Budget {
             scale: Scale::Micro,
             shadow: false,
         };
-        Arc::new(Limit {
-            identity: parts.hash(&self.secret),
-            label: format!("{BUDGET_RULE}/{owner}/{name}").into(),
+        parts.hash(&self.secret)
+    }
+
+    fn limit(&self, counter: &str, scope: Scope, max: u64) -> Limit {
+        Limit {
+            identity: self.identity(counter, scope),
+            label: format!("{BUDGET_RULE}/{}/{counter}", self.grant).into(),
             rule: BUDGET_RULE.into(),
             kind: Kind::Rate(self.window),
             scope,
@@ -111,45 +119,23 @@ impl Budget {
             counts_only: false,
             has_key: false,
             counts_equal_calls: false,
-            is_read: false,
+            // This rules out allowances, with which a counter could not change to a variant.
+            is_read: scope == Scope::Caller && self.window.is_short(),
             wait_ms: 0,
-        })
-    }
-
-    /// The limits that a call's whole cost must fit, each with the extra that adds to it.
-    pub fn bounds(&self) -> impl Iterator<Item = (&Arc<Limit>, Option<&Arc<Limit>>)> {
-        let (extra, further) = match &self.of_exception {
-            Some(limit) if Self::is_extra(&limit.label) => (Some(limit), None),
-            other => (None, other.as_ref()),
-        };
-        let share = self.per_person.iter().map(move |share| (share, extra));
-        let others = further.into_iter().chain(&self.whole);
-        share.chain(others.map(|limit| (limit, None)))
-    }
-
-    pub fn limits(&self) -> impl Iterator<Item = &Arc<Limit>> {
-        let personal = self.per_person.iter().chain(&self.of_exception);
-        personal.chain(&self.whole)
-    }
-
-    /// Whether a limit with this label is what an exception adds to a person's share.
-    pub fn is_extra(label: &str) -> bool {
-        Self::grant_of(label).is_some() && label.rsplit('/').next() == Some(EXTRA)
-    }
-
-    /// Moves to a person's extra what their share, which has only `remaining`, has no room for.
-    /// Returns `false` if the charge at `index` is no share with an extra.
-    #[cold]
-    pub fn spill(charges: &mut [Charge<'_>], index: usize, remaining: u64) -> bool {
-        let Some([share, extra, ..]) = charges.get_mut(index..) else {
-            return false;
-        };
-        let spills = Self::is_extra(&extra.limit.label) && remaining < share.amount;
-        if spills {
-            extra.amount += share.amount - remaining;
-            share.amount = remaining;
+            variant: None,
         }
-        spills
+    }
+
+    /// The limits that a call is charged to.
+    pub fn bounds(&self) -> impl Iterator<Item = &Arc<Limit>> {
+        let personal = self.raised.as_ref().or(self.per_person.as_ref());
+        personal.into_iter().chain(&self.whole)
+    }
+
+    /// The limits that the ledger must know.
+    pub fn limits(&self) -> impl Iterator<Item = &Arc<Limit>> {
+        let personal = self.per_person.iter().chain(&self.raised);
+        personal.chain(&self.whole)
     }
 
     /// The grant whose budget has a limit with this label.
@@ -157,7 +143,16 @@ impl Budget {
         label.strip_prefix(BUDGET_RULE)?.split('/').nth(1)
     }
 
-    /// What one of its limits charges to a caller, who is named as in the keys of other counters.
+    /// The counter of one of its limits for a caller, who is named as in the keys of other counters.
+    pub fn key(&self, limit: &Limit, caller: &str) -> CounterKey {
+        let (identity, owner) = match &self.per_person {
+            Some(share) if limit.scope == Scope::Caller => (share.identity, caller),
+            Some(_) | None => (limit.identity, &*self.grant),
+        };
+        counter_key(&self.secret, identity, owner, None)
+    }
+
+    /// What one of its limits charges to a caller.
     pub fn charge<'a>(&'a self, limit: &'a Arc<Limit>, caller: &'a str, amount: u64) -> Charge<'a> {
         let scope_value = if limit.scope == Scope::All {
             &self.grant
@@ -166,7 +161,7 @@ impl Budget {
         };
         Charge {
             limit,
-            key: counter_key(&self.secret, limit.identity, scope_value, None),
+            key: self.key(limit, caller),
             amount,
             scope_value,
             grant: caller,
@@ -182,18 +177,11 @@ impl Budget {
         cost: u64,
         charges: &mut Charges<'a>,
     ) -> Result<(), Denial<'a>> {
-        for (limit, extra) in self.bounds() {
-            if cost > limit.max + extra.map_or(0, |extra| extra.max) {
-                let message = format!("This call costs more than all of {}", name(limit));
-                return Err(Denial::new(Code::Limit, BUDGET_RULE, message));
-            }
+        if let Some(limit) = self.bounds().find(|limit| cost > limit.max) {
+            let message = format!("This call costs more than all of {}", name(limit));
+            return Err(Denial::new(Code::Limit, BUDGET_RULE, message));
         }
-        for (limit, extra) in self.bounds() {
-            let fitting = cost.min(limit.max);
-            charges.push(self.charge(limit, caller, fitting));
-            charges.extend(extra.map(|extra| self.charge(extra, caller, cost - fitting)));
-        }
-        // The order is stable, so an extra stays directly behind its share.
+        charges.extend(self.bounds().map(|limit| self.charge(limit, caller, cost)));
         charges.sort_by_key(narrowness);
         Ok(())
     }

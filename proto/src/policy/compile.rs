@@ -608,6 +608,7 @@ impl<'p> Compiler<'p> {
             counts_only: self.policy.shadow || limit.max.is_none(),
             has_key: limit.key.is_some(),
             counts_equal_calls: limit.counts_equal_calls(),
+            variant: None,
             is_read: self.policy.shadow || is_read,
             wait_ms: limit.wait_ms.unwrap_or(0),
         });

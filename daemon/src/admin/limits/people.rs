@@ -42,6 +42,7 @@ fn personal_limits(grant: &Grant) -> BTreeMap<Identity, &Limit> {
     });
     limits
         .filter(|limit| !matches!(limit.scope, Scope::Server | Scope::All))
+        .filter(|limit| limit.variant.is_none())
         .map(|limit| (limit.identity, &**limit))
         .collect()
 }

@@ -149,7 +149,7 @@ impl Budget {
     pub(crate) fn of(terms: &GrantTerms) -> Option<Self> {
         let mut budget = Self::from(terms.budget?);
         if let Some(exception) = &terms.exception {
-            exception.per_person?;
+            budget.per_person.as_mut()?.value = Money(exception.per_person?);
             budget.max = None;
             budget.window = None;
         }

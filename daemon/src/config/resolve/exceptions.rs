@@ -193,9 +193,7 @@ impl Resources {
             let budget = Budget::new(&extended.id, extended.generation, of_team, secret);
             let subject = person_and_grant(grant).and_then(|(subjects, _)| subjects.first());
             Arc::new(match exception.per_person {
-                Some(amount) => {
-                    budget.with_exception(&grant.id, subject.map_or("", String::as_str), amount)
-                }
+                Some(amount) => budget.with_exception(subject.map_or("", String::as_str), amount),
                 None => budget,
             })
         });
@@ -230,7 +228,7 @@ fn budget_terms(exception: &Exception, extended: Option<BudgetTerms>) -> Option<
     };
     Some(BudgetTerms {
         max: extended.and_then(|terms| terms.max),
-        per_person: Some(amount),
+        per_person: Some(amount).max(extended.and_then(|terms| terms.per_person)),
         window: extended.map_or(Window::Month, |terms| terms.window),
     })
 }

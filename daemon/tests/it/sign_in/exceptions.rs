@@ -131,24 +131,71 @@ fn its_amount_is_all_that_the_person_spends_in_the_window() {
     assert_eq!(spends(3), 1, "a later exception goes on with the count");
     company.says("grant set launch --budget-per-person 5");
     assert_eq!(spends(3), 1);
-    assert_has(
-        company.says("limits show"),
-        &["(budget)/design/per_person", "(budget)/launch/extra"],
-    );
-}
-
-#[test]
-fn a_smaller_amount_than_the_teams_still_counts_towards_that() {
-    let company = Company::start(&json!([team()]));
-    let spends = |calls| allowed(&company.client("ana", &["design"], "s"), PRICED, calls);
-    company.says(&format!("{LAUNCH} --budget-per-person 1"));
-    assert_eq!(spends(3), 1);
+    let shown = || company.operator.json("limits show per_person")["counters"].clone();
+    let counters = shown();
+    assert_eq!(counters.as_array().unwrap().len(), 1, "{counters}");
+    let figures = |all: &Value| json!([all[0]["limit"], all[0]["used"], all[0]["max"]]);
+    let label = "(budget)/design/per_person";
+    assert_eq!(figures(&counters), json!([label, "5", "5"]));
     company.says("grant delete launch");
+    assert_eq!(figures(&shown()), json!([label, "5", "2"]));
+}
+
+#[test]
+fn its_amount_stays_exact_when_the_share_of_the_team_changes() {
+    for share in [1, 3] {
+        let company = Company::start(&json!([]));
+        let spends = |calls| allowed(&company.client("ana", &["design"], "s"), PRICED, calls);
+        company.says(TEAM);
+        company.says(&format!("{LAUNCH} --budget-per-person 4"));
+        assert_eq!(spends(6), 4);
+        company.says(&format!("grant set design --budget-per-person {share}"));
+        assert_eq!(spends(2), 0, "{share}");
+        company.says("grant delete launch");
+        company.says("grant set design --budget-per-person 5");
+        assert_eq!(spends(3), 1, "{share}");
+    }
+}
+
+#[test]
+fn quota_that_a_node_has_leased_under_it_ends_with_it() {
+    let company = Company::start(&json!([]));
+    let spends = |calls| allowed(&company.client("ana", &["design"], "s"), PRICED, calls);
+    company.says(TEAM);
+    company.says("grant set design --budget none");
+    company.says(&format!("{LAUNCH} --budget-per-person 100000"));
+    assert_eq!(spends(40), 40);
+    company.says("grant set launch --expires 2s");
+    eventually("it has ended", || {
+        company.says("grant show launch").contains("expired")
+    });
+    assert_eq!(spends(3), 0);
+}
+
+#[test]
+fn it_never_lowers_the_share_of_the_team() {
+    let company = Company::start(&json!([team()]));
+    let said = company.says(&format!("{LAUNCH} --budget-per-person 1"));
+    assert_has(said, &["an exception only raises it"]);
+    let ana = company.client("ana", &["design"], "s");
+    assert_eq!(allowed(&ana, PRICED, 3), 2);
+}
+
+#[test]
+fn it_bounds_a_person_whose_team_has_no_share_and_a_later_share_keeps_the_count() {
+    let company = Company::start(&json!([]));
+    let spends = |calls| allowed(&company.client("ana", &["design"], "s"), PRICED, calls);
+    company.says("grant add --id design --who groups=design --server s=open");
+    company.says(&format!("{LAUNCH} --budget-per-person 3"));
+    assert_eq!(spends(5), 3);
+    let counters = &company.operator.json("limits show")["counters"];
+    assert_eq!(counters[0]["state"], "in_force", "{counters}");
+    company.says("grant set design --budget-per-person 4");
     assert_eq!(spends(3), 1);
 }
 
 #[test]
-fn a_call_is_paid_from_both_counters_and_the_person_is_shown_their_sum() {
+fn the_person_is_shown_what_is_left_of_its_amount() {
     let mut company = setups::company::Company::default();
     let mut design = team();
     design["budget"]["per_person"] = json!(1.5);

@@ -104,6 +104,10 @@ impl Counter {
         Identity(self.identity.0)
     }
 
+    pub(super) fn set_identity(&mut self, identity: Identity) {
+        self.identity = Wide(identity.0);
+    }
+
     pub(super) fn with_dates(mut self, dates: Option<Dates>) -> Self {
         if let Some(dates) = dates {
             self.more.get_or_insert_default().dates = Some(dates.into());

@@ -141,6 +141,13 @@ impl Ledger {
         spent_total: Option<u64>,
     ) -> Result<LeaseOutcome, Refusal> {
         let node = self.nodes.check_session(session)?;
+        self.move_to_variant(request.key, request.identity);
+        let mut group = request.group;
+        if self.rules >= CHECKED_RULES
+            && let Some(former) = group.take_if(|group| group.keys_max == Group::TAKEN_OVER)
+        {
+            self.take_over(session, node, request, former.key)?;
+        }
         let limit = self
             .limits
             .get(request.identity)
@@ -232,7 +239,7 @@ impl Ledger {
             // The call takes all that the node has, so no report has to follow.
             open.note_spent(needed);
         }
-        self.store(&open, request.group)?;
+        self.store(&open, group)?;
 
         let used = open.used().saturating_sub(withheld);
         let mut end_ms = open.end_ms;
@@ -273,6 +280,29 @@ impl Ledger {
         })
     }
 
+    /// Moves what was spent of the counter `former` into the requested one.
+    fn take_over(
+        &mut self,
+        session: NodeSession,
+        node: NodeId,
+        request: &LeaseRequest,
+        former: CounterKey,
+    ) -> Result<(), Refusal> {
+        let Some(spent) = self.spent_of(former).filter(|_| former != request.key) else {
+            return Ok(());
+        };
+        let window = RowWindow::Present(self.places(request.key));
+        let mut open = self.open_row(session, node, request.identity, request.key, window)?;
+        // A window that counts as used up grants nothing, so the move can wait until it is opened.
+        if open.stored > USED_UP / 2 {
+            return Ok(());
+        }
+        open.stored = open.stored.saturating_add(spent);
+        open.is_changed = true;
+        self.store(&open, None)?;
+        self.reset(former)
+    }
+
     /// The part of a node's allowance that a reply must not offer yet. That of a rolling limit is
     /// granted without regard to the carry, so a counter may have no room for all of it.
     fn withheld(&self, open: &OpenRow, seen: u128, max: u64) -> u64 {
@@ -311,7 +341,12 @@ impl Ledger {
         } else {
             RowWindow::Present(places)
         };
-        let mut open = self.open_row(session, node, balance.identity, balance.key, window)?;
+        // Another node may have leased under another variant since this one did.
+        let moved = self.counter_of_other_variant(balance.key, balance.identity);
+        let identity = self
+            .counter_at(moved)
+            .map_or(balance.identity, Counter::identity);
+        let mut open = self.open_row(session, node, identity, balance.key, window)?;
         if balance.window > open.window {
             return Err(Refusal::UnknownCounter);
         }

@@ -28,6 +28,7 @@ mod share;
 mod show;
 mod table;
 mod types;
+mod variants;
 
 pub use dump::{Frozen, LoadError, Record};
 pub use types::*;

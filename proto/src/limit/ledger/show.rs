@@ -28,7 +28,7 @@ impl Ledger {
         let fits = |counter: &Counter| {
             counters
                 .identity
-                .is_none_or(|identity| identity == counter.identity())
+                .is_none_or(|identity| identity.family() == counter.identity().family())
         };
         match self.shown(key) {
             Some((counter, end_ms)) if fits(&counter) && counters.most > 0 => {
@@ -220,7 +220,7 @@ impl Frozen {
             let fits = counters.key.is_none_or(|wanted| wanted == key)
                 && counters
                     .identity
-                    .is_none_or(|identity| identity == counter.identity());
+                    .is_none_or(|identity| identity.family() == counter.identity().family());
             if !fits {
                 continue;
             }

@@ -2,6 +2,7 @@ mod model;
 mod reference;
 mod rests;
 mod unit;
+mod variants;
 
 use super::*;
 use crate::{

@@ -57,6 +57,9 @@ impl Group {
     /// This bit of `keys_max` says that the counters are of distinct calls. Together those take at
     /// most a quarter of the ledger. Rules before [`FLEET_RULES`] read it as a part of the number.
     pub const OF_CALLS: u32 = 1 << 31;
+    /// Since [`CHECKED_RULES`], this `keys_max` is no bound. It says that `key` is a counter whose
+    /// spending moves into the requested one.
+    pub const TAKEN_OVER: u32 = u32::MAX;
 }
 
 /// A request for quota. The voter that receives it adds the session.
@@ -115,7 +118,8 @@ pub const FLEET_RULES: u32 = 9;
 /// removed nodes are folded into one, and rolling limits have allowances.
 pub const UPKEEP_RULES: u32 = 10;
 /// The version of the rules since which the ledger checks a node's releases, reports and refunds,
-/// and calls quota lost only once its session has ended.
+/// calls quota lost only once its session has ended, and leases a counter under
+/// [a variant](Identity::variant) of its limit.
 pub const CHECKED_RULES: u32 = 11;
 
 /// Stands for all removed nodes among the holders of a counter.
@@ -307,6 +311,7 @@ pub enum Refusal {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Counters {
     pub key: Option<CounterKey>,
+    /// Selects the counters of a limit, also those that belong to a variant of it.
     pub identity: Option<Identity>,
     /// The fullest first; otherwise sorted by key.
     pub fullest: bool,

@@ -15,7 +15,9 @@ use crate::{
 use futures_util::future::join_all;
 use maud::{Markup, html};
 use proto::{
-    limit::{Kind, Limit, Scope, Window, identity::counter_key, ledger::Counters},
+    limit::{
+        CounterKey, HashKey, Kind, Limit, Scope, Window, identity::counter_key, ledger::Counters,
+    },
     policy::Budget,
     time::rfc3339,
 };
@@ -31,12 +33,9 @@ const EXCHANGE_WAIT: Duration = Duration::from_secs(5);
 /// A limit that the person's calls are charged to.
 struct Allowance<'a> {
     limit: &'a Limit,
-    /// What an exception adds to it.
-    extra: Option<&'a Limit>,
     window: Window,
     title: String,
-    /// What stands for the person, or for all who share the limit, in its counter's key.
-    owner: String,
+    key: CounterKey,
     is_shared: bool,
 }
 
@@ -132,6 +131,7 @@ impl<'a> Portal<'a> {
 
     fn allowances(self, identity: &Identity) -> Vec<Allowance<'a>> {
         let person = person_holder(&identity.key);
+        let secret = self.cluster.secret();
         let view: &'a View = self.view;
         let mut all = Vec::new();
         for (server, (grant, binding)) in self.servers(identity) {
@@ -142,14 +142,15 @@ impl<'a> Portal<'a> {
                 .chain([grant]);
             let policies = grants.filter_map(|grant| grant.servers.get(server)?.policy.as_ref());
             if let Some(budget) = &binding.budget {
-                all.extend(budget.bounds().filter_map(|(limit, extra)| {
-                    Allowance::of_budget(budget, limit, extra.map(Arc::as_ref), &person)
-                }));
+                let limits = budget.bounds();
+                all.extend(limits.filter_map(|limit| Allowance::of_budget(budget, limit, &person)));
             }
             // A policy with `denial_detail: code` keeps its limits from its callers.
             for policy in policies.filter(|policy| !policy.hides_detail()) {
                 let limits = policy.limits.iter();
-                all.extend(limits.filter_map(|limit| Allowance::of(limit, server, &person)));
+                all.extend(
+                    limits.filter_map(|limit| Allowance::of(limit, server, &person, &secret)),
+                );
             }
         }
         let mut seen = std::collections::HashSet::new();
@@ -159,8 +160,7 @@ impl<'a> Portal<'a> {
     }
 
     /// What is left of one counter. `None`: it cannot be read now.
-    async fn left(self, limit: &Limit, owner: &str) -> Option<u64> {
-        let key = counter_key(&self.cluster.secret(), limit.identity, owner, None);
+    async fn left(self, limit: &Limit, key: CounterKey) -> Option<u64> {
         let query = Counters {
             key: Some(key),
             most: 1,
@@ -174,10 +174,7 @@ impl<'a> Portal<'a> {
 
     async fn allowance_row(self, allowance: &Allowance<'_>) -> Markup {
         let Allowance { limit, window, .. } = *allowance;
-        let parts = || [limit].into_iter().chain(allowance.extra);
-        let max: u64 = parts().map(|part| part.max).sum();
-        let rests = join_all(parts().map(|part| self.left(part, &allowance.owner))).await;
-        let left: Option<u64> = rests.into_iter().sum();
+        let left = self.left(limit, allowance.key).await;
         let end = rfc3339(window.bounds_ms(window.id(clock::now().unix_ms)).1);
         html! {
             li {
@@ -189,7 +186,7 @@ impl<'a> Portal<'a> {
                     }
                 }
                 @match left {
-                    Some(left) => span { strong { (limit.scale.show(left)) } span.note { "left of " (limit.scale.show(max)) } },
+                    Some(left) => span { strong { (limit.scale.show(left)) } span.note { "left of " (limit.scale.show(limit.max)) } },
                     None => span.note { "not known now" },
                 }
             }
@@ -308,12 +305,7 @@ impl<'a> Portal<'a> {
 }
 
 impl<'a> Allowance<'a> {
-    fn of_budget(
-        budget: &Budget,
-        limit: &'a Limit,
-        extra: Option<&'a Limit>,
-        person: &str,
-    ) -> Option<Self> {
+    fn of_budget(budget: &Budget, limit: &'a Limit, person: &str) -> Option<Self> {
         let Kind::Rate(window) = limit.kind else {
             return None;
         };
@@ -325,16 +317,15 @@ impl<'a> Allowance<'a> {
         };
         Some(Self {
             limit,
-            extra,
             window,
             title: format!("{whose} {}", Budget::grant_of(&limit.label)?),
-            owner: if is_shared { &budget.grant } else { person }.to_owned(),
+            key: budget.key(limit, person),
             is_shared,
         })
     }
 
     /// `None`: the limit is short, denies nothing, or has no one counter for the person.
-    fn of(limit: &'a Limit, server: &str, person: &str) -> Option<Self> {
+    fn of(limit: &'a Limit, server: &str, person: &str, secret: &HashKey) -> Option<Self> {
         let Kind::Rate(window) = limit.kind else {
             return None;
         };
@@ -360,11 +351,10 @@ impl<'a> Allowance<'a> {
         };
         Some(Self {
             limit,
-            extra: None,
             window,
             title: format!("{what} at {place}"),
             is_shared: owner != person,
-            owner: owner.to_owned(),
+            key: counter_key(secret, limit.identity, owner, None),
         })
     }
 }

@@ -12,7 +12,7 @@ use crate::{
 };
 use proto::{
     admit::{PaidCall, Subject, counts_in_flight},
-    limit::{Charge, Kind, Limit, Outcome},
+    limit::{Charge, Limit, Outcome},
     policy::{BUDGET_RULE, Budget, Charges, Code, Denial, Hold, Policy, Target},
 };
 use std::time::Duration;
@@ -59,7 +59,6 @@ impl Checks<'_> {
             }
             match self.shared.limiter.reserve(charges, self.context.now).await {
                 Err(refused) if records_shadow(&refused, charges, policy, recorder) => {}
-                Err(refused) if spills(&refused, charges) => {}
                 reserved => break reserved,
             }
         };
@@ -80,7 +79,7 @@ impl Checks<'_> {
         }
         let refused = match reserved {
             Ok(fact) => return Ok(Some(fact)),
-            Err(refused) => with_share(refused, charges),
+            Err(refused) => refused,
         };
         if let Some((charge, awaited)) = self.awaited(&refused, charges, behind.is_some()) {
             let room = Room {
@@ -172,8 +171,7 @@ impl Checks<'_> {
                     reservation.settle(Outcome::Unsent, clock::now);
                     return None;
                 }
-                Err(refused) if spills(&refused, &mut charges) => continue,
-                Err(refused) => with_share(refused, &charges),
+                Err(refused) => refused,
             };
             let limit = charges
                 .get(refused.index)
@@ -221,29 +219,6 @@ fn records_shadow(
         charges.retain(|charge| !charge.limit.counts_only);
     }
     true
-}
-
-/// Whether an exception's extra has taken over what a person's share has refused.
-#[cold]
-fn spills(refused: &ReserveError, charges: &mut [Charge<'_>]) -> bool {
-    refused.code == Code::Limit && Budget::spill(charges, refused.index, refused.remaining)
-}
-
-/// Gives a refusal by an exception's extra the figures of the person's whole budget.
-#[cold]
-fn with_share(mut refused: ReserveError, charges: &[Charge<'_>]) -> ReserveError {
-    if let Some([.., share, extra]) = charges.get(..=refused.index)
-        && let (Code::Limit, Kind::Rate(window)) = (refused.code, extra.limit.kind)
-        && Budget::is_extra(&extra.limit.label)
-    {
-        let now_ms = clock::now().unix_ms;
-        refused.max = Some(share.limit.max + extra.limit.max);
-        refused.remaining += share.amount;
-        // A part that is larger than the whole extra fits once the share is renewed.
-        let renewal_ms = window.counts_until_ms(now_ms) - now_ms;
-        refused.retry_after_ms.get_or_insert(renewal_ms);
-    }
-    refused
 }
 
 /// The denial by a limit that is reached. It names the `max` that applied, and says so if a part

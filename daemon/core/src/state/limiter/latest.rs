@@ -40,6 +40,9 @@ impl LimiterState {
     pub(super) fn known_limit(&self, charge: &Charge<'_>, now: Now) -> Option<ChargeError> {
         let counter = self.counters.get(&charge.key)?.value().clone();
         let rate = counter.as_rate().filter(|_| !charge.limit.counts_only)?;
+        if rate.has_other_variant(charge.limit) {
+            return None;
+        }
         let denial = rate.lock().holder.refusal(charge.amount, now)?;
         let short = ChargeError::of(denial, self.handle.ledger_ms(now));
         (short.code == Code::Limit && rate.bucket.remaining() < charge.amount).then_some(short)

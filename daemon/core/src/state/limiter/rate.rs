@@ -8,6 +8,7 @@ use proto::limit::{
     lease::{Holder, QuotaDenial, Subject, WaitingCall},
     ledger::{Definition, Group},
 };
+use proto::policy::BUDGET_RULE;
 use std::sync::{Mutex, MutexGuard};
 use tokio::sync::oneshot;
 
@@ -44,6 +45,15 @@ impl Rate {
         lock(&self.inner)
     }
 
+    /// Whether the holder leases under another variant of this limit, and so under another `max`.
+    /// Only the limit of a person's budget has variants.
+    #[inline]
+    pub(super) fn has_other_variant(&self, limit: &Limit) -> bool {
+        limit.scope == Scope::Caller
+            && *limit.rule == *BUDGET_RULE
+            && self.lock().holder.subject().identity != limit.identity
+    }
+
     pub(super) fn try_lock(&self) -> Option<MutexGuard<'_, Inner>> {
         self.inner.try_lock().ok()
     }
@@ -75,7 +85,7 @@ pub(super) fn subject(charge: &Charge<'_>, window: Window) -> Subject {
                 },
                 None,
             ),
-            keys_max: keys_max.min(Group::OF_CALLS - 1)
+            keys_max: keys_max.min(Group::OF_CALLS - 2)
                 | if charge.limit.counts_equal_calls {
                     Group::OF_CALLS
                 } else {

@@ -168,7 +168,16 @@ impl LimiterState {
         };
         // A limit that is new in this view may already have counters, from an earlier view.
         if fresh.keys().chain(former.keys()).copied().any(is_changed) {
-            self.give_up(is_changed, now);
+            // A counter that has begun under a variant may have quota of the limit itself by now.
+            let may_be_variant = |identity| {
+                fresh
+                    .get(&identity)
+                    .is_none_or(|limit: &Arc<Limit>| limit.variant.is_some())
+            };
+            self.give_up(
+                |identity| is_changed(identity) || may_be_variant(identity),
+                now,
+            );
         }
         Ok(())
     }

@@ -20,7 +20,7 @@ use tokio::time::Instant;
 /// Why a charge was not taken at once.
 pub(super) enum Shortage {
     Refused(ChargeError),
-    /// This counter's bucket has too little.
+    /// This counter's bucket has too little, or was filled under another variant of the limit.
     Empty(Arc<Counter>),
 }
 
@@ -77,6 +77,9 @@ impl LimiterState {
                 .acquire(charge.amount, limit)
                 .map(|permit| Some(HeldCharge::Permit(permit)))
                 .map_err(Shortage::Refused),
+            (State::Rate(rate), Kind::Rate(_)) if rate.has_other_variant(limit) => {
+                Err(Shortage::Empty(counter))
+            }
             (State::Rate(rate), Kind::Rate(_)) => {
                 let ticket = rate.bucket.try_take(charge.amount, now);
                 let from_allowance = || take_from_allowance(self, &counter, rate, charge, now);

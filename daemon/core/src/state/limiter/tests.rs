@@ -141,6 +141,7 @@ pub(super) fn plain(identity: u128, max: u64) -> Limit {
         counts_only: false,
         has_key: false,
         counts_equal_calls: false,
+        variant: None,
         is_read: false,
         wait_ms: 0,
     }

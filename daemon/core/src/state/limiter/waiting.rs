@@ -11,7 +11,9 @@ use proto::{
     limit::{
         Charge, Kind,
         bucket::Ticket,
+        identity::counter_key,
         lease::{QuotaDenial, Wait, WaitingCall},
+        ledger::Group,
     },
     time::Now,
 };
@@ -132,7 +134,19 @@ fn prepare(
     let Kind::Rate(window) = charge.limit.kind else {
         return;
     };
-    let subject = rate::subject(charge, window);
+    let mut subject = rate::subject(charge, window);
+    if let Some(variant) = charge.limit.variant {
+        let secret = shared.handle.secret();
+        subject.group = Some(Group {
+            key: counter_key(&secret, variant.takes_over, charge.scope_value, None),
+            keys_max: Group::TAKEN_OVER,
+        });
+    }
+    if inner.holder.subject().identity != subject.identity {
+        // Quota and refusals of another variant of the limit were given under another `max`.
+        inner.holder.recall(&rate.bucket, None, now);
+        inner.holder.definition_changed();
+    }
     inner.holder.set_subject(subject);
     if charge.limit.takes_allowances()
         && let Some(allowance) = shared.allowance(&subject, now)
