@@ -346,11 +346,11 @@ impl Rules {
                     applies(step, usage, all_hold(self, step, arguments, usage, call))?
                 }
                 Check::Charge(take, amount, key) => {
-                    let amount = units(step, take, amount, arguments)?;
+                    let amount = units(step, take, amount, arguments, call, usage)?;
                     let key = match key {
                         None => None,
                         Some(Key::Argument(argument)) => {
-                            Some(key_value(step, take, argument, arguments)?)
+                            Some(key_value(step, take, argument, arguments, call, usage)?)
                         }
                         Some(Key::Call(parts)) => {
                             Some(self.call_key(step, take, parts, call, arguments)?)
@@ -653,6 +653,8 @@ fn units<'a>(
     take: &'a LimitCharge,
     amount: &Amount,
     arguments: &mut Arguments<'_>,
+    call: &ToolCall<'_>,
+    usage: &dyn Usage,
 ) -> Result<u64, Denial<'a>> {
     let argument = match amount {
         Amount::Fixed(units) => return Ok(*units),
@@ -670,7 +672,7 @@ fn units<'a>(
         Ok(value) => value,
         Err(why) => return Err(unreadable(step, &take.amount_rule, &why, argument)),
     };
-    let Some(value) = value else {
+    let Some(value) = value.or_else(|| missing::default(path, call, usage)) else {
         return refuse(&format!("{path} is missing, and the policy counts it"));
     };
     let Some(number) = value.as_number() else {
@@ -691,6 +693,8 @@ fn key_value<'a>(
     take: &'a LimitCharge,
     argument: &Argument,
     arguments: &mut Arguments<'_>,
+    call: &ToolCall<'_>,
+    usage: &dyn Usage,
 ) -> Result<String, Denial<'a>> {
     let path = &argument.path;
     let refuse = |why: &str| {
@@ -702,6 +706,7 @@ fn key_value<'a>(
     };
     let read = arguments
         .value(argument.index)
+        .map(|value| value.or_else(|| missing::default(path, call, usage)))
         .and_then(|value| match value {
             None => Ok(None),
             Some(value) => Ok(Some(match value.kind() {

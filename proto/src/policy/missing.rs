@@ -57,6 +57,24 @@ pub(super) fn meets(
     }
 }
 
+/// The value that a limit counts, or counts by, if the server surely takes it for this argument.
+#[inline(never)]
+pub(super) fn default<'a>(
+    path: &Path,
+    call: &ToolCall<'a>,
+    usage: &dyn Usage,
+) -> Option<Value<'a>> {
+    let Some(types) = call.types else {
+        // The question makes a node fetch a schema that it lacks, and then decide again.
+        usage.may_declare_anything();
+        return None;
+    };
+    match stand_in(types, path, call.arguments) {
+        StandIn::Default(default) => Some(default),
+        StandIn::Undeclared | StandIn::Anything | StandIn::DefaultOrAnything(_) => None,
+    }
+}
+
 /// The argument whose absence has made this rule apply, if there is one.
 pub(super) fn cause<'s>(step: &'s Step, arguments: &mut Arguments<'_>) -> Option<&'s Path> {
     step.what

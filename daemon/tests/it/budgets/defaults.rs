@@ -108,3 +108,24 @@ fn check_prices_a_call_as_the_gateway_does() {
         &["not judged: the defaults of missing arguments"],
     );
 }
+
+#[test]
+fn a_limit_counts_the_default_of_the_schema_as_an_amount_and_as_a_key() {
+    let by_amount =
+        json!({ "counter": "c", "window": "day", "max": 16, "increment_from": "args.seconds" });
+    let by_key = json!({ "counter": "c", "window": "day", "max": 2, "key": "args.seconds" });
+    for limit in [by_amount, by_key] {
+        let server = studio();
+        let policy = json!({ "all_tools": { "limits": [limit] } });
+        let (gate, client) = start(&server, &policy, &Value::Null);
+        let denial = |tool, arguments| client.call(tool, arguments).denial();
+        assert_eq!(denial("render", json!({})), None, "{limit}");
+        assert_eq!(denial("render", json!({ "seconds": 8 })), None, "{limit}");
+        assert_eq!(denial("render", json!({})).as_deref(), Some("limit"));
+        assert_eq!(denial("record", json!({})).as_deref(), Some("rule"));
+        assert_has(
+            check(&gate, "render", &["--live"]),
+            &["/all_tools/limits/c: "],
+        );
+    }
+}
