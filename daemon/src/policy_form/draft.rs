@@ -2,7 +2,7 @@
 
 mod entry;
 
-use self::entry::DraftEntry;
+use self::entry::{DraftEntry, how_to_allow};
 use super::{ALL_TOOLS, Field, PolicyForm, PolicySection, Refusal, text::Step, value, write::HIDE};
 use crate::catalog::{Guess, ToolClass, ToolDefinition};
 use proto::{
@@ -90,8 +90,9 @@ pub(crate) fn draft_of_guesses(
         }
         let (class, name) = (ToolClass::of(tool), json!(tool.name));
         let description = tool.description.as_deref().unwrap_or("no description");
-        let about =
-            comment(&format!("{}: {description}", class.as_str())) + &comment(&arguments(tool));
+        let about = comment(&format!("{}: {description}", class.as_str()))
+            + &comment(&arguments(tool))
+            + &how_to_allow(guess, dialect);
         match DraftEntry::of(tool, guess, dialect, posture) {
             DraftEntry::Hidden => hidden += &format!("{about}  - {name}\n"),
             DraftEntry::Denied(rules) => listed += &format!("{about}  {name}: {rules}\n"),

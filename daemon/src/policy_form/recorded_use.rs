@@ -132,6 +132,20 @@ impl RecordedUse {
         {
             return;
         }
+        self.count_name(section, name, line, arrival_ms);
+        // The draft's default would deny a tool that was only called through another.
+        if let Some(inner) = field("inner_tool") {
+            self.count_name(section, Some(inner), line, arrival_ms);
+        }
+    }
+
+    fn count_name(
+        &mut self,
+        section: PolicySection,
+        name: Option<&str>,
+        line: &AuditLine,
+        arrival_ms: u64,
+    ) {
         let Some(name) = name.filter(|name| !name.contains(CUT_MARK)) else {
             return self.note_gap(format!(
                 "some {} are left out, because their records lack the whole name",
@@ -148,8 +162,9 @@ impl RecordedUse {
         let counts = names.entry(name.to_owned()).or_default();
         counts.calls += 1;
         // Earlier releases wrote no `result`.
-        counts.succeeded +=
-            u64::from(field("result").map_or(decision != "error", |result| result == "ok"));
+        let result = line.rest.get("result").and_then(Value::as_str);
+        let is_error = line.decision.as_deref() == Some("error");
+        counts.succeeded += u64::from(result.map_or(!is_error, |result| result == "ok"));
         counts.approved += u64::from(line.approval.is_some());
         let caller = line.person.as_ref().or(line.grant.as_ref());
         for (at, (_, length_ms)) in WINDOWS.into_iter().enumerate() {

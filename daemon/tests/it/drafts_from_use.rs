@@ -72,6 +72,16 @@ fn limits_are_twice_the_peaks_of_the_busiest_caller() {
 }
 
 #[test]
+fn a_tool_that_was_called_through_another_gets_an_entry() {
+    let lines = [line(
+        0,
+        json!({ "tool": "call_tool", "inner_tool": "get_issue" }),
+    )];
+    let draft = recorded(&lines).draft().unwrap();
+    assert!(read(&draft.document).names().eq(["call_tool", "get_issue"]));
+}
+
+#[test]
 fn an_agent_cannot_write_rules_into_a_draft() {
     let injected = "x\n  wipe: {}\r\u{2028}\u{1b}[2J";
     let mut lines = Vec::from(

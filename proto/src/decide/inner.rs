@@ -8,7 +8,7 @@ use crate::{
         names_under,
     },
 };
-use std::borrow::Cow;
+use std::{borrow::Cow, iter::once};
 
 const RULE: &str = "(inner call)";
 /// What the agent is told if an unclear name is denied.
@@ -45,6 +45,29 @@ impl<'a, F: Facts> Judge<'_, 'a, F> {
         let Some((policy, tool)) = request.policy.zip(request.subject.tool()) else {
             return Ok(());
         };
+        self.follow(policy, tool)?;
+        if self.is_denied() {
+            return Ok(());
+        }
+        let inner = match &self.reach {
+            Reach::Tool(inner) => Some((inner.name, inner.arguments)),
+            Reach::Nothing | Reach::Unnamed | Reach::Unclear { .. } | Reach::Untraceable(_) => None,
+        };
+        for (tool, arguments) in once((tool, request.message.arguments)).chain(inner) {
+            // `follow` has asked for the same fact, and has acted if it cannot be had.
+            if let Ok(dispatch) = self.facts.dispatch(tool, arguments)
+                && let Some(denial) = policy.doubt_denial(tool, &dispatch)
+            {
+                self.deny_by_policy(denial);
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// Finds what the call reaches, and judges that.
+    fn follow(&mut self, policy: &'a Policy, tool: &str) -> Result<(), F::Missing> {
+        let request = self.request;
         match self.reach_of_call(tool) {
             Ok(reach) => self.reach = reach,
             Err(Unknown::Missing(fact)) => return Err(fact),
@@ -222,7 +245,6 @@ impl<'a, F: Facts> Judge<'_, 'a, F> {
         };
         let mut lent = PolicyFacts::new(self.facts, &subject);
         lent.inner = Some(InnerFacts {
-            is_listed: inner.is_listed,
             is_excepted: policy.excepts_inner_call(
                 tool,
                 &inner.tool.name_key,

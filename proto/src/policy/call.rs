@@ -28,9 +28,6 @@ pub struct ToolCall<'a> {
 /// How the judgement of an inner call differs from that of a direct one.
 #[derive(Clone, Copy, Debug)]
 pub struct InnerFacts {
-    /// A server that offers a search lists none of the tools behind it. A policy allows those by
-    /// allowing the tool that calls them, so `default: deny` does not cover them.
-    pub is_listed: bool,
     /// The outer call has an exception from the baseline that covers this one.
     pub is_excepted: bool,
 }

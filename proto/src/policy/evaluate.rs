@@ -10,9 +10,7 @@ use super::{
     decision::{Charges, Code, Denial, Hold, Verdict},
     hold::Question,
     ir::Dialect,
-    missing, schema,
-    sections::Plans,
-    text,
+    missing, schema, text,
     value::{self, ValueRefusal},
 };
 use crate::{
@@ -240,7 +238,7 @@ impl Rules {
             hide: self.hidden_arguments(call.tool),
             ..Hold::default()
         });
-        for plan in self.plans(call, usage).unwrap_or_default() {
+        for plan in self.plan(call.tool).unwrap_or_default() {
             let arguments = &mut Arguments::new(call.arguments, call.types, &plan.paths);
             read_claims(plan, arguments, usage)?;
             for step in &plan.steps {
@@ -290,17 +288,6 @@ impl Rules {
         Some(Denial::new(Code::Rule, &**rule, message))
     }
 
-    #[inline(always)]
-    fn plans(&self, call: &ToolCall<'_>, usage: &dyn Usage) -> Result<Plans<'_>, Denial<'static>> {
-        self.plan(call.tool)
-            .or_else(|denial| match usage.inner_facts() {
-                Some(inner) if denial.code == Code::Default && !inner.is_listed => {
-                    Ok([&self.for_all].into())
-                }
-                Some(_) | None => Err(denial),
-            })
-    }
-
     fn check_call<'a>(
         &'a self,
         call: &ToolCall<'a>,
@@ -312,7 +299,7 @@ impl Rules {
         }
         // Nobody is asked about a call that the next entry would deny.
         let mut held = Ok(());
-        for &plan in self.plans(call, usage)?.iter() {
+        for &plan in self.plan(call.tool)?.iter() {
             match self.check_plan(plan, call, usage, charges) {
                 Ok(()) => {}
                 Err(denial) if denial.code == Code::Approval => held = held.and(Err(denial)),

@@ -6,7 +6,7 @@ use super::{
     compile::{Check, Members, Plan, Policy, Rules, Step},
     condition::Condition,
     decision::{Code, Denial, Hold, Verdict},
-    dispatch::InnerTool,
+    dispatch::{Dispatch, InnerTool},
     ir::{Target, TargetKind, Test},
     path::Segment,
     risk::Rating,
@@ -107,6 +107,41 @@ impl Policy {
                 text::quoted(tool)
             );
             Some(Denial::of_inner_call(tool, message))
+        })
+    }
+
+    /// Under `default: deny`, denies a tool that only has the shape of one that calls others, unless
+    /// its entry has taken care of that. A name in its call may be a tool's that nobody has listed,
+    /// or something else, so the default can neither judge it nor let it pass.
+    pub fn doubt_denial(&self, tool: &str, dispatch: &Dispatch) -> Option<Denial<'_>> {
+        let keys = match dispatch {
+            Dispatch::By {
+                name_key,
+                is_sure: false,
+                ..
+            } => std::slice::from_ref(name_key),
+            Dispatch::Untraceable {
+                keys,
+                is_sure: false,
+            } => keys,
+            Dispatch::By { .. } | Dispatch::Untraceable { .. } | Dispatch::None => return None,
+        };
+        self.first_denial(|rules| {
+            if rules.unlisted.is_some() || rules.lets_call_others(tool, keys) {
+                return None;
+            }
+            let message = format!(
+                "The tool {} may call other tools, which the policy denies by default: its operator must allow that",
+                text::quoted(tool)
+            );
+            let listing = keys.first().map_or_else(String::new, |key| {
+                format!("list the allowed values of its argument {} under `require`, or ", text::quoted(key))
+            });
+            let remedy = format!("To allow `{tool}`, {listing}add `unchecked_calls: allow` to its entry");
+            Some(Denial {
+                remedy: Some(remedy.into()),
+                ..Denial::of_inner_call(tool, message)
+            })
         })
     }
 

@@ -30,8 +30,11 @@ pub fn prospect(
     if around.enforces_pins && is_unaccepted {
         return None;
     }
-    let calls_others =
-        tools.is_some_and(|tools| !matches!(tools.dispatch(tool, None), Dispatch::None));
+    let dispatch = tools.map_or(Dispatch::None, |tools| tools.dispatch(tool, None));
+    if !policy.is_shadow() && policy.doubt_denial(tool, &dispatch).is_some() {
+        return None;
+    }
+    let calls_others = dispatch != Dispatch::None;
     let mut requirements = policy.requirements(tool, risk.filter(|_| !calls_others))?;
     let conditions = &mut requirements.conditions;
     if calls_others && policy.follows_inner_calls() {

@@ -81,8 +81,8 @@ impl Prospects<'_> {
     }
 }
 
-/// A tool that its server does not list may be behind one that calls others, where neither
-/// `default` nor a pin stops it (docs/src/inner-calls.md).
+/// A tool that its server does not list may be behind one that calls others, where no pin stops
+/// it (docs/src/inner-calls.md).
 fn through_another(
     around: Circumstances<'_>,
     policy: &Policy,
@@ -91,11 +91,14 @@ fn through_another(
     at_ms: u64,
 ) -> Option<Prospect> {
     let tools = around.tools.filter(|tools| !tools.is_listed(tool))?;
-    if policy.follows_inner_calls() && policy.has_entry_for(tool) {
-        policy.requirements(tool, Some(&ToolRisk::unlisted()))?;
-    }
+    let is_denied = policy
+        .requirements(tool, Some(&ToolRisk::unlisted()))
+        .is_none();
     listed.0.iter().find_map(|(outer, guess)| {
-        if matches!(tools.dispatch(&outer.name, None), Dispatch::None) {
+        let dispatch = tools.dispatch(&outer.name, None);
+        let is_judged =
+            matches!(dispatch, Dispatch::By { is_sure: true, .. }) || policy.has_entry_for(tool);
+        if dispatch == Dispatch::None || is_judged && is_denied {
             return None;
         }
         let mut found = prospect(around, policy, &outer.name, Some(&guess.risk()), at_ms)?;

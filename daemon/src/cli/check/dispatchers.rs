@@ -6,7 +6,7 @@ use crate::{
 };
 use proto::policy::report;
 
-/// A warning for each such tool that is always denied, or through which calls escape the default.
+/// A warning for each such tool that is always denied.
 pub(super) fn inner_calls(policy: &PolicyDocument, tools: &RatedTools) -> Vec<FileProblem> {
     let calling = tools.iter().filter(|(_, guess)| guess.calls_others());
     let calling: Vec<_> = calling

@@ -1,8 +1,8 @@
 //! What a draft says about one tool.
 
-use super::{Dialect, is_plain_name};
+use super::{Dialect, comment, is_plain_name};
 use crate::catalog::{Guess, ToolClass, ToolDefinition};
-use proto::policy::{Choice, Posture, Rating, Risk, ToolRisk};
+use proto::policy::{Choice, Dispatch, Posture, Rating, Risk, ToolRisk};
 use serde_json::{Value, json};
 
 pub(super) enum DraftEntry {
@@ -14,13 +14,17 @@ pub(super) enum DraftEntry {
 }
 
 impl DraftEntry {
-    /// With a posture it has that one's decisions, and nothing else.
+    /// With a posture it has that one's decisions. A tool that may call others is always denied,
+    /// because its own class says nothing about theirs.
     pub(super) fn of(
         tool: &ToolDefinition,
         guess: &Guess,
         dialect: Dialect,
         posture: Option<Posture>,
     ) -> Self {
+        if guess.calls_others() {
+            return Self::Denied(dialect.deny());
+        }
         let risk = guess.risk();
         match posture {
             None => Self::by_class(ToolClass::of_mildest_call(tool), &risk, dialect),
@@ -67,6 +71,52 @@ impl DraftEntry {
     }
 }
 
+/// The comment that says how to allow a tool which may call others. It is empty for any other tool.
+pub(super) fn how_to_allow(guess: &Guess, dialect: Dialect) -> String {
+    let open = dialect.rules(None, None);
+    let unchecked = match dialect {
+        Dialect::Native => "{ unchecked_calls: allow }",
+        Dialect::Intercept | Dialect::Catalogue => "{ rules: [], unchecked_calls: allow }",
+    };
+    let listing = match &guess.calls {
+        None | Some(Dispatch::None) => return String::new(),
+        Some(Dispatch::By { is_sure: true, .. }) => {
+            return format!(
+                "  # Denied, because it calls other tools. To allow it, replace its rules with `{open}`,\n  \
+                 # and add the line `\"NAME\": {open}` under `tools` for each tool that it may call.\n"
+            );
+        }
+        // The server has chosen the key, so only a plain word becomes a part of a rule.
+        Some(Dispatch::By { name_key, .. }) if is_word(name_key) => {
+            let conditions =
+                format!("conditions: [{{ path: args.{name_key}, op: in, value: [NAME] }}]");
+            let rules = match dialect {
+                Dialect::Native => format!("require: [{{ {conditions} }}]"),
+                Dialect::Intercept => format!("rules: [{{ name: names, {conditions} }}]"),
+                Dialect::Catalogue => format!("rules: [{{ action: allow, {conditions} }}]"),
+            };
+            format!("  # `{{ {rules} }}`,\n")
+        }
+        Some(Dispatch::By { name_key, .. }) => requirement_of(std::slice::from_ref(name_key)),
+        Some(Dispatch::Untraceable { keys, .. }) => requirement_of(keys),
+    };
+    format!(
+        "  # Denied, because it may call other tools. To allow it for some names, replace its rules with\n\
+         {listing}  # or with `{unchecked}` if it may call anything, or calls no tools.\n"
+    )
+}
+
+fn requirement_of(keys: &[String]) -> String {
+    comment(&format!(
+        "a condition with `op: in` on the argument {},",
+        keys.join(" or ")
+    ))
+}
+
+fn is_word(name: &str) -> bool {
+    name.chars().all(|c| c.is_ascii_alphabetic() || c == '_')
+}
+
 fn native(keys: impl IntoIterator<Item = String>) -> String {
     let keys = Vec::from_iter(keys);
     if keys.is_empty() {
@@ -111,7 +161,7 @@ fn passing(choice: &Choice, posture: Posture) -> Vec<Value> {
 
 fn condition(choice: &Choice, op: &str, value: &Value) -> String {
     let name = &choice.argument;
-    let path = if name.chars().all(|c| c.is_ascii_alphabetic() || c == '_') {
+    let path = if is_word(name) {
         format!("args.{name}")
     } else {
         json!(format!("args[{}]", json!(name))).to_string()

@@ -87,7 +87,12 @@ fn a_named_tool_that_is_hidden_or_always_denied_is_not_reached() {
         let client = &both.1;
         assert_like_direct_call(&both, name, expected);
         assert_like_direct_call(&both, "list_notes", "done");
-        assert_eq!(through(client, "found"), "done");
+        let unlisted = if expected == "default" {
+            expected
+        } else {
+            "done"
+        };
+        assert_like_direct_call(&both, "found", unlisted);
         for unclear in [
             json!({ "name": "list_notes", "Name": name }),
             json!({ "name": "call_tool", "arguments": { "name": name } }),
@@ -188,7 +193,7 @@ fn only_a_call_that_may_name_a_tool_needs_the_whole_list() {
             _ => asked.result(played::tools(["wipe"])),
         }
     });
-    let keys = json!({ "default": "deny", "tools": { "call_tool": {} } });
+    let keys = json!({ "default": "deny", "tools": { "call_tool": {}, "found": {} } });
     let (_gate, client) = gateway(&server.entry(), &keys, "");
     assert_eq!([(); 3].map(|()| through(&client, "found")), ["done"; 3]);
     assert_eq!(pages.load(Relaxed), 1);
@@ -278,10 +283,16 @@ fn the_dashboard_of_protect_frees_one_named_tool_at_a_time() {
 #[test]
 fn who_can_finds_the_way_to_a_tool_that_the_server_does_not_list() {
     let browser = Browser::start(true);
-    let keys = json!({ "default": "deny", "hide": ["hidden"], "tools": { "call_tool": {} } });
+    let keys =
+        json!({ "default": "deny", "hide": ["hidden"], "tools": { "call_tool": {}, "found": {} } });
     let (gate, client) = gateway(&browser.server.entry(), &keys, "");
     let operator = operator::Operator::today(gate.path("admin/admin.sock"));
-    for (name, runs) in [("found", true), ("hidden", false), ("click", false)] {
+    for (name, runs) in [
+        ("found", true),
+        ("other", false),
+        ("hidden", false),
+        ("click", false),
+    ] {
         assert_eq!(through(&client, name) == "done", runs, "{name}");
         let (_, rows, _) = operator.run(&format!("auth who-can s {name}"));
         assert_eq!(rows.contains("through the tool"), runs, "{name}: {rows}");

@@ -1,5 +1,9 @@
 //! A tool that calls others is recognised by its shape, and an ordinary tool is left alone.
 
+use daemon::{
+    catalog::ToolDefinition,
+    policy_form::draft::{Dialect, draft},
+};
 use serde_json::{Value, json};
 use support::{
     played::played,
@@ -97,16 +101,83 @@ fn over_100() -> Value {
 #[test]
 fn a_rule_holds_through_each_shape() {
     let tools = calling();
-    let names = tools
-        .as_array()
-        .unwrap()
-        .iter()
-        .map(|tool| tool[0].as_str().unwrap());
-    assert_eq!(
-        denied(&tools, "refund", over_100()),
-        names.collect::<Vec<_>>()
-    );
+    assert_eq!(denied(&tools, "refund", over_100()), names(&tools));
     assert_eq!(denied(&tools, "no_tool", over_100()), [""; 0]);
+}
+
+/// A policy with `default: deny` that has this entry for each of the tools.
+fn only(tools: &Value, entry: &Value) -> Value {
+    let entries: Value = names(tools)
+        .into_iter()
+        .map(|name| (name, entry.clone()))
+        .collect();
+    policy(json!({ "default": "deny", "tools": entries }))
+}
+
+fn names(tools: &Value) -> Vec<&str> {
+    let tools = tools.as_array().unwrap().iter();
+    tools.map(|tool| tool[0].as_str().unwrap()).collect()
+}
+
+#[test]
+fn default_deny_holds_through_each_shape() {
+    let tools = calling();
+    assert_eq!(
+        denied(&tools, "wipe", only(&tools, &json!({}))),
+        names(&tools)
+    );
+    // These two surely call the tool that they name, so that one needs an entry in any case.
+    let unchecked = only(&tools, &json!({ "unchecked_calls": "allow" }));
+    assert_eq!(denied(&tools, "wipe", unchecked), ["invoke", "call_tool"]);
+}
+
+#[test]
+fn a_tool_of_doubtful_shape_passes_default_deny_with_the_names_that_it_requires() {
+    let tools = json!([calling()[2]]);
+    let conditions = json!([{ "path": "args.command", "op": "in", "value": ["list"] }]);
+    let rules = only(
+        &tools,
+        &json!({ "require": [{ "conditions": conditions }] }),
+    );
+    assert_eq!(denied(&tools, "list", rules.clone()), [""; 0]);
+    assert_eq!(denied(&tools, "wipe", rules), ["storage"]);
+}
+
+#[test]
+fn a_tool_of_doubtful_shape_is_denied_behind_another_too() {
+    let outer = json!(["call_tool", { "name": "", "arguments": {} }, { "name": "storage", "arguments": { "command": "NAME" } }]);
+    let tools = json!([outer, calling()[2]]);
+    assert_eq!(
+        denied(&tools, "wipe", only(&tools, &json!({}))),
+        names(&tools)
+    );
+}
+
+#[test]
+fn a_draft_denies_each_shape_and_its_comment_allows_one_name() {
+    let definitions = |tools: &Value| -> Vec<ToolDefinition> {
+        let tools = tools.as_array().unwrap().iter();
+        let read = |tool: &Value| ToolDefinition {
+            name: tool[0].as_str().unwrap().into(),
+            input_schema: schema(&tool[1]),
+            ..ToolDefinition::default()
+        };
+        tools.map(read).collect()
+    };
+    let as_json = |text: &str| proto::doc::from_node(&proto::doc::parse(text).unwrap()).unwrap();
+    for dialect in [Dialect::Native, Dialect::Intercept, Dialect::Catalogue] {
+        let drafted = |tools: &Value| draft(&definitions(tools), dialect, |_| String::new());
+        let all = calling();
+        assert_eq!(denied(&all, "wipe", as_json(&drafted(&all))), names(&all));
+
+        let tools = json!([all[2]]);
+        let text = drafted(&tools);
+        let (head, _) = text.split_once("  \"storage\": ").unwrap();
+        let rules = head.split('`').find(|part| part.contains("NAME")).unwrap();
+        let allowing = format!("{head}  storage: {}", rules.replace("NAME", "list"));
+        assert_eq!(denied(&tools, "list", as_json(&allowing)), [""; 0]);
+        assert_eq!(denied(&tools, "wipe", as_json(&allowing)), ["storage"]);
+    }
 }
 
 #[test]

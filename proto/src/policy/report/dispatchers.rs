@@ -4,14 +4,10 @@ use super::{NOWHERE, compare::Change};
 use crate::{
     doc::{Pos, Problem},
     names::Names,
-    policy::{
-        Dispatch, Loaded, compile,
-        ir::{Policy, Unlisted},
-    },
+    policy::{Dispatch, Loaded, compile, ir::Policy},
 };
 
-/// A warning for each allowed tool whose calls are all denied because they cannot be followed, or
-/// that reaches tools which `default: deny` does not cover.
+/// A warning for each allowed tool whose calls are all denied because they cannot be followed.
 pub fn inner_calls(loaded: &Loaded, tools: &[(&str, &Dispatch)]) -> Vec<Problem> {
     let Some(Ok(policy)) = (!tools.is_empty()).then(|| compile(&loaded.policy, NOWHERE)) else {
         return Vec::new();
@@ -35,17 +31,10 @@ pub fn inner_calls(loaded: &Loaded, tools: &[(&str, &Dispatch)]) -> Vec<Problem>
                 "`{tool}` seems to call other tools in a way that their rules cannot follow, so its calls are denied. {}",
                 policy.untraceable_denial(tool, keys, false)?.remedy?
             ),
-            Dispatch::By {
-                name_key,
-                is_sure: true,
-                ..
-            } if loaded.policy.unlisted == Unlisted::Deny => {
-                policy.untraceable_denial(tool, std::slice::from_ref(name_key), false)?;
-                format!(
-                    "`{tool}` calls other tools, and `default: deny` covers only those that the server lists: hide it, or list the allowed values of its argument `{name_key}` under `require`"
-                )
-            }
-            Dispatch::By { .. } | Dispatch::Untraceable { .. } | Dispatch::None => return None,
+            Dispatch::By { .. } | Dispatch::Untraceable { .. } | Dispatch::None => format!(
+                "`{tool}` has the shape of a tool that calls others, so `default: deny` denies its calls. {}",
+                policy.doubt_denial(tool, dispatch)?.remedy?
+            ),
         };
         Some(match places.find(tool) {
             Some(place) => Problem::warning(place.at, place.pointer.as_str(), message),
@@ -79,7 +68,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_tool_that_is_denied_or_escapes_the_default_is_warned_of() {
+    fn only_a_tool_whose_calls_are_all_denied_is_warned_of() {
         let batch = Dispatch::Untraceable {
             keys: vec!["tool".into()],
             is_sure: true,
@@ -89,6 +78,11 @@ mod tests {
             arguments_key: None,
             is_sure: true,
         };
+        let doubtful = Dispatch::By {
+            name_key: "tool".into(),
+            arguments_key: None,
+            is_sure: false,
+        };
         let chosen = "{ require: [{ conditions: [{ path: args.tool, op: eq, value: a }] }] }";
         for (rest, dispatch, expected) in [
             ("allow", &batch, None),
@@ -96,14 +90,16 @@ mod tests {
             ("allow\nhide: [pay]", &by_name, None),
             ("allow\nhide: [pay, call]", &batch, None),
             ("deny\ntools: { pay: {} }", &batch, None),
+            ("allow\nhide: [pay]", &doubtful, None),
+            ("deny\ntools: { call: {} }", &by_name, None),
             (
                 "deny\ntools: { call: {} }",
-                &by_name,
-                Some("`default: deny`"),
+                &doubtful,
+                Some("under `require`"),
             ),
             (
                 &format!("deny\ntools: {{ call: {chosen} }}"),
-                &by_name,
+                &doubtful,
                 None,
             ),
             (
