@@ -36,13 +36,14 @@ fn each_of_the_five_snippets_admits_30_calls_a_minute_and_not_one_more() {
     let gate = Gate::start(&format!("{servers}policies:\n{policies}grants:\n{grants}"));
     for (tool, token) in tools.iter().zip(&tokens) {
         pause_until_next(Duration::from_mins(1));
-        // The catalogue counts an agent's session, the native form a grant: a session serves both.
         let mut client = gate.client("s", token);
-        client.initialize("2025-11-25");
         let arguments =
             json!({ "prompt": "a gate at dusk", "image_url": "https://example.com/a.png" });
         let denials: Vec<_> = (0..33)
-            .map(|_| client.legacy_call(tool, arguments.clone()))
+            .map(|_| {
+                client.initialize("2025-11-25");
+                client.legacy_call(tool, arguments.clone())
+            })
             .collect();
         let admitted = denials
             .iter()

@@ -60,7 +60,7 @@ struct RuleIn {
     /// How long an approval stays open, `1s` to `24h`. Default: `30m`.
     #[schemars(with = "Option<String>")]
     approval_timeout: Option<Spanned<Any>>,
-    /// Counted per agent session. Default: none.
+    /// Counted for each grant or person. Default: none.
     rate_limit: Option<Spanned<Rate>>,
     /// What must pass, all of it; with `require_approval`, the calls that need it; not with `deny`. Default: none.
     #[serde(default)]
@@ -259,7 +259,7 @@ fn limit(rate: &Rate, pointer: &str, diagnostics: &mut Diagnostics) -> Option<Li
     let window = window(&rate.window)
         .map_err(|why| diagnostics.error(rate.window.at, below(pointer, "window"), why))
         .ok()?;
-    let fixed = limit::calls(limit::rate_counter(window), window, max?, Scope::Session);
+    let fixed = limit::calls(limit::rate_counter(window), window, max?, Scope::Grant);
     let pointer = below(pointer, "rolling");
     limit::roll(fixed, rate.rolling.as_ref(), &pointer, diagnostics)
 }

@@ -63,14 +63,8 @@ fn the_five_published_snippets_hold_to_the_exact_call() {
                 ..Fake::default()
             };
             // 1,000,000,000,000 ms is 40 s into its minute.
-            let scope = if dialect == Dialect::Catalogue {
-                "session"
-            } else {
-                "grant"
-            };
-            let denied = format!(
-                "limit@{rule}: Limit of 30 per minute reached ({scope}). Try again in 20 s."
-            );
+            let denied =
+                format!("limit@{rule}: Limit of 30 per minute reached (grant). Try again in 20 s.");
             assert_eq!(
                 fake.call(&policy, &format!("s=a x30 {tool} {{\"prompt\":\"a cat\"}}")),
                 "admit",
@@ -107,16 +101,16 @@ fn the_five_published_snippets_hold_to_the_exact_call() {
 fn starting_sessions_over_gains_nothing() {
     let policy = compile(SNIPPETS[2].1);
     let mut fake = Fake::default();
-    for session in 0..8 {
+    for session in 0..30 {
         assert_eq!(
-            fake.call(&policy, &format!("s={session} x30 generate_image {{}}")),
+            fake.call(&policy, &format!("s={session} generate_image {{}}")),
             "admit"
         );
     }
-    let said = fake.call(&policy, "s=8 generate_image {}");
+    let said = fake.call(&policy, "s=30 generate_image {}");
     assert_eq!(
         said,
-        "limit@/tools/generate_image/rules/0: Limit of 240 per minute reached (grant). Try again in 20 s."
+        "limit@/tools/generate_image/rules/0: Limit of 30 per minute reached (grant). Try again in 20 s."
     );
     assert_eq!(fake.call(&policy, "g=g2 s=9 generate_image {}"), "admit");
 }
