@@ -92,7 +92,11 @@ impl PolicyForm {
 
     /// Like [`Self::read`], for a policy that `protect` keeps. It may have rules that never apply.
     pub fn read_kept(text: &str) -> Result<Self, Vec<Problem>> {
-        Self::read_by(policy::dialect::load_kept, text)
+        let load = |text: &str| match policy::dialect::load_kept(text)? {
+            loaded if loaded.is_as_written() => Ok(loaded),
+            loaded => Err(loaded.remarks),
+        };
+        Self::read_by(load, text)
     }
 
     fn read_by(load: Loader, text: &str) -> Result<Self, Vec<Problem>> {

@@ -175,7 +175,7 @@ impl ProtectedServer {
         Ok(rules.compiled(&texts)?.policy)
     }
 
-    /// A warning for each rule of its own policy that can never apply.
+    /// A warning for each rule of its own policy that has an error.
     pub(super) fn void_rules(&self) -> anyhow::Result<Vec<String>> {
         let path = self.policy();
         let Some(text) = read(&path)? else {
@@ -184,10 +184,11 @@ impl ProtectedServer {
         let file = ServerFile::parse(&text, &path)?;
         let warnings = file.loaded.errors().map(|error| {
             format!(
-                "warning: {}, line {}: {}. Until then, this rule guards nothing",
+                "warning: {}, line {}: {}. Until then, {}",
                 super::shown(&path),
                 error.at.line,
-                error.message
+                error.message,
+                proto::policy::dialect::effect_of(error)
             )
         });
         Ok(warnings.collect())

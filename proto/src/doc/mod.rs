@@ -97,6 +97,11 @@ pub enum ProblemKind {
     /// A rule or a bound can never apply. The document still has one meaning, so a stored one keeps
     /// it.
     VoidRule,
+    /// A rule guards less than it says. In a stored policy it denies what it may cover.
+    Slip,
+    /// The rules of an entry for every tool would lift `default: deny`. In a stored policy they
+    /// apply to all tools and allow none.
+    LiftedDefault,
     Other,
 }
 

@@ -67,21 +67,37 @@ impl LikePattern {
         &self.written
     }
 
+    /// The domain that a pattern for text names behind a star, as `*.example.com` does. A URL of any
+    /// host may have that name in its path, and one of this host need not end with it. Only for
+    /// what `is_url` does an unusual ending show a domain.
+    pub(super) fn unbounded_host(&self, lets_pass: bool, is_url: bool) -> Option<&str> {
+        let first = self.written.split('/').next()?;
+        let host = first.strip_prefix('*')?.trim_matches(['*', '.']);
+        let is_domain = host.contains('.') && (is_url || has_usual_ending(host));
+        // Where it stops calls, an open end makes it stop too many, and none too few.
+        let guards_less = lets_pass || !self.written.ends_with('*');
+        (matches!(self.form, Form::Text(_)) && is_domain && guards_less).then_some(host)
+    }
+
     /// Why it probably does not cover what its author means. `lets_pass`: a call with a text like
     /// it passes.
     pub(super) fn doubt(&self, lets_pass: bool) -> Option<&'static str> {
         let has_open_host = || {
             let first = self.written.split_once('/').map_or("", |(first, _)| first);
-            let is_domain = first.matches('.').count() > 1
-                || [".com", ".org", ".net"]
-                    .iter()
-                    .any(|end| first.ends_with(end));
+            let is_domain = first.matches('.').count() > 1 || has_usual_ending(first);
             first.starts_with('*') && is_domain
         };
+        let is_open_ending = self.written.starts_with('*')
+            && !self.written.contains('/')
+            && has_usual_ending(&self.written);
         match self.form {
             Form::Text(_) if lets_pass && has_open_host() => Some(
                 "this is matched as text, so a URL of any host is like it if it has this name in its path or query: \
                  write the scheme, as in https://*.example.com/*",
+            ),
+            Form::Text(_) if is_open_ending => Some(
+                "any text that ends so is like this, also a URL of another host: write *@example.com for addresses, \
+                 and https://*.example.com/* for URLs",
             ),
             Form::Url(..) if !lets_pass && uri::is_bare_site(&self.written) => Some(uri::BARE_SITE),
             Form::Text(_) | Form::Url(..) | Form::Address(_) => None,
@@ -134,6 +150,12 @@ pub(super) fn ambiguity(patterns: &[LikePattern], text: &str) -> Option<&'static
              display name, spaces around it, needless escapes or `..`"
         }
     })
+}
+
+fn has_usual_ending(domain: &str) -> bool {
+    [".com", ".org", ".net", ".io", ".dev"]
+        .iter()
+        .any(|ending| domain.ends_with(ending))
 }
 
 fn is_separator(c: char) -> bool {

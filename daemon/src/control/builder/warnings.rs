@@ -95,11 +95,7 @@ impl ViewBuilder {
             .filter_map(|cached| cached.value.as_deref());
         let faults = documents.flat_map(|policy| {
             policy.loaded.errors().take(WHY_MAX).map(|fault| {
-                let effect = if fault.kind == ProblemKind::VoidRule {
-                    "this rule guards nothing"
-                } else {
-                    "it denies what this rule may cover"
-                };
+                let effect = proto::policy::dialect::effect_of(fault);
                 format!(
                     "policy {}, line {}: {}. Until it is put again, {effect}",
                     policy.name, fault.at.line, fault.message

@@ -1,6 +1,6 @@
 //! Conditions as documents write them, the same in every dialect.
 
-use super::{Diagnostics, below, limit};
+use super::{Diagnostics, below, limit, slips};
 use crate::{
     doc::{Any, Pos, Spanned},
     policy::{
@@ -142,17 +142,16 @@ pub(super) fn argument(
     pointer: String,
     diagnostics: &mut Diagnostics,
 ) -> Option<Path> {
-    if !path.contains("[\"") && path.contains([' ', ',']) {
-        let message = "a space or a comma is a part of this key: a condition has one path; write args[\"…\"] if it is meant";
-        diagnostics.warning(path.at, pointer.as_str(), message);
+    let read = Path::parse(path)
+        .map_err(|why| diagnostics.error(path.at, &*pointer, why))
+        .ok()?;
+    if let Some(message) = slips::of_path(&read) {
+        diagnostics.slip(path.at, pointer, message);
+    } else if !path.contains("[\"") && path.contains(' ') {
+        let message = "a space is a part of this key: write args[\"…\"] if it is meant";
+        diagnostics.warning(path.at, pointer, message);
     }
-    if !path.contains("[\"") && path.replace("[*]", "").contains('*') {
-        let message = "`*` is a part of this key, and no wildcard: name each argument, or write [*] for the elements of a list";
-        diagnostics.warning(path.at, pointer.as_str(), message);
-    }
-    Path::parse(path)
-        .map_err(|why| diagnostics.error(path.at, pointer, why))
-        .ok()
+    Some(read)
 }
 
 /// A path that names one value.
@@ -308,12 +307,6 @@ fn like_patterns(
                 pointer.as_str(),
                 "the one wildcard is `*`, and every other character matches only itself",
             );
-        }
-        let is_domain = [".com", ".org", ".net", ".io", ".dev"]
-            .iter()
-            .any(|ending| text.ends_with(ending));
-        if is_domain && text.starts_with('*') && !text.contains(['@', '/']) {
-            diagnostics.warning(item.at, pointer.as_str(), "any text that ends so is like this, also a URL of another host: write *@example.com for addresses, and https://*.example.com/* for URLs");
         }
         LikePattern::new(text)
             .map_err(|why| diagnostics.error(item.at, pointer, why))

@@ -22,6 +22,7 @@ mod pasted;
 mod prune;
 mod remarks;
 mod scans;
+mod slips;
 mod spelling;
 mod stored;
 
@@ -56,6 +57,22 @@ impl Loaded {
     pub fn errors(&self) -> impl Iterator<Item = &Problem> {
         self.remarks.iter().filter(|remark| is_error(remark))
     }
+
+    /// Whether the policy has only the rules of its document, and no denial in the place of one.
+    pub fn is_as_written(&self) -> bool {
+        !self.remarks.iter().any(leaves_meaning_open)
+    }
+}
+
+/// What a stored policy does about one of its [errors](Loaded::errors), as the end of a sentence.
+pub fn effect_of(error: &Problem) -> &'static str {
+    if error.kind == ProblemKind::VoidRule {
+        "this rule guards nothing"
+    } else if error.kind == ProblemKind::LiftedDefault {
+        "this entry applies to all tools and allows none"
+    } else {
+        "it denies what this rule may cover"
+    }
 }
 
 /// The JSON Schema of a dialect, made from the types that read it.
@@ -84,15 +101,15 @@ pub fn load_inline(node: &Node, doubts: &Doubts) -> Result<Loaded, Vec<Problem>>
     load_document(node.clone(), doubts, Faults::Refuse)
 }
 
-/// Like [`load`], for a file that `protect` keeps for a server. A rule that can never apply does
-/// not stop that server, and its error is among the remarks.
+/// Like [`load`], for a file that `protect` keeps for a server. A rule that can never apply, or
+/// that guards less than it says, does not stop that server. It acts as in [`load_stored`].
 pub fn load_kept(text: &str) -> Result<Loaded, Vec<Problem>> {
-    load_text(text, Faults::KeepVoid)
+    load_text(text, Faults::KeepReadable)
 }
 
 /// Like [`load_kept`], for a document that was already parsed.
 pub fn load_kept_inline(node: &Node, doubts: &Doubts) -> Result<Loaded, Vec<Problem>> {
-    load_document(node.clone(), doubts, Faults::KeepVoid)
+    load_document(node.clone(), doubts, Faults::KeepReadable)
 }
 
 /// Like [`load_inline`], for a value that was not read from text.
@@ -116,8 +133,8 @@ pub fn has_only_risk(rules: &Node) -> bool {
 #[derive(Clone, Copy, PartialEq)]
 enum Faults {
     Refuse,
-    /// It is refused, unless its only faults are rules that can never apply.
-    KeepVoid,
+    /// It is refused, unless all of its faulty rules can be read.
+    KeepReadable,
     Deny,
 }
 
@@ -166,15 +183,16 @@ fn load_document(mut node: Node, doubts: &Doubts, faults: Faults) -> Result<Load
         Err(problems) => return Err(settled(all_problems(&form, problems, diagnostics))),
     };
     diagnostics.problems.extend(validate::problems(&policy));
+    slips::add(&policy, &form.node, &mut diagnostics);
     let pattern_bytes = diagnostics.patterns.bytes();
     let problems = with_remarks(&policy, diagnostics);
     let policy = match faults {
         Faults::Refuse if problems.iter().any(is_error) => None,
-        Faults::KeepVoid if problems.iter().any(leaves_meaning_open) => None,
-        Faults::Deny if problems.iter().any(leaves_meaning_open) => {
+        Faults::KeepReadable if problems.iter().any(is_unreadable) => None,
+        Faults::KeepReadable | Faults::Deny if problems.iter().any(leaves_meaning_open) => {
             stored::denying(policy, form.tools_pointer(), &problems)
         }
-        Faults::Refuse | Faults::KeepVoid | Faults::Deny => Some(policy),
+        Faults::Refuse | Faults::KeepReadable | Faults::Deny => Some(policy),
     };
     match policy {
         Some(policy) => Ok(Loaded {
@@ -195,6 +213,15 @@ fn is_error(problem: &Problem) -> bool {
 /// Whether this error leaves in doubt what its policy allows.
 fn leaves_meaning_open(problem: &Problem) -> bool {
     is_error(problem) && problem.kind != ProblemKind::VoidRule
+}
+
+fn is_slip(problem: &Problem) -> bool {
+    matches!(problem.kind, ProblemKind::Slip | ProblemKind::LiftedDefault)
+}
+
+/// Whether this error is about a part that could not be read.
+fn is_unreadable(problem: &Problem) -> bool {
+    leaves_meaning_open(problem) && !is_slip(problem)
 }
 
 fn read(
@@ -283,11 +310,12 @@ fn with_remarks(policy: &ir::Policy, diagnostics: Diagnostics) -> Vec<Problem> {
     problems
 }
 
-/// In document order, with at most [`PROBLEMS_MAX`] errors. A value with a pasted character is reported once.
+/// In document order, with at most [`PROBLEMS_MAX`] errors. A value with a pasted character or a slip is reported once.
 fn settled(mut problems: Vec<Problem>) -> Vec<Problem> {
     problems.sort_by_key(|problem| (problem.at, problem.severity));
     problems.dedup_by(|next, first| {
-        let is_explained = is_error(first) && first.kind == ProblemKind::Doubt;
+        let is_explained = is_error(first)
+            && (first.kind == ProblemKind::Doubt || is_slip(first) && !is_error(next));
         first == next || (is_explained && first.at == next.at && first.pointer == next.pointer)
     });
     let mut errors = 0;
@@ -313,6 +341,11 @@ impl Diagnostics {
     fn void(&mut self, at: Pos, pointer: impl Into<String>, message: impl Into<String>) {
         let error = Problem::error(at, pointer, message);
         self.problems.push(error.with_kind(ProblemKind::VoidRule));
+    }
+    /// Reports a rule that guards less than it says.
+    fn slip(&mut self, at: Pos, pointer: impl Into<String>, message: impl Into<String>) {
+        let error = Problem::error(at, pointer, message);
+        self.problems.push(error.with_kind(ProblemKind::Slip));
     }
     fn warning(&mut self, at: Pos, pointer: impl Into<String>, message: impl Into<String>) {
         self.problems.push(Problem::warning(at, pointer, message));

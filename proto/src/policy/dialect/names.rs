@@ -1,6 +1,6 @@
 //! Names of tools and methods that can match nothing, and what they may stand for.
 
-use super::Diagnostics;
+use super::{Diagnostics, slips::MeantName};
 use crate::doc::{self, Pos};
 
 /// Reports a name that no server has, as an error, and one that few have, as a warning.
@@ -31,9 +31,10 @@ pub(super) fn check(name: &str, at: Pos, pointer: &str, diagnostics: &mut Diagno
     diagnostics.warning(at, pointer, message);
 }
 
-/// Whether a policy cannot have this name, because it looks like a key or a regular expression.
+/// Whether a policy cannot have this name, because it looks like a key, a URI or a pattern of
+/// another program.
 pub fn is_void_name(name: &str) -> bool {
-    void(name).is_some()
+    void(name).is_some() || MeantName::of(name).is_some()
 }
 
 fn void(name: &str) -> Option<String> {
