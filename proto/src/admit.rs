@@ -4,6 +4,8 @@
 
 mod items;
 
+pub use items::named_pages;
+
 use crate::{
     id::RequestId,
     limit::{self, Charge},

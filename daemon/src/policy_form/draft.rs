@@ -10,7 +10,6 @@ use proto::{
     policy::Posture,
 };
 use serde_json::json;
-use std::collections::BTreeSet;
 
 /// Longest comment, characters.
 const COMMENT_CHARS_MAX: usize = 116;
@@ -71,7 +70,6 @@ pub(crate) fn draft_of_guesses(
         "# A draft: the class of each tool is a guess from what its server says. Read every rule before you rely on it.\n",
     );
     let (mut hidden, mut listed) = (String::new(), String::new());
-    let mut pages = BTreeSet::new();
     for (tool, guess) in tools {
         if let Some(fault) = &tool.fault {
             text += comment(&format!("Denied by default: {}: {fault}", tool.name)).trim_start();
@@ -95,11 +93,7 @@ pub(crate) fn draft_of_guesses(
             + &how_to_allow(guess, dialect);
         match DraftEntry::of(tool, guess, dialect, posture) {
             DraftEntry::Hidden => hidden += &format!("{about}  - {name}\n"),
-            DraftEntry::Denied(rules) => listed += &format!("{about}  {name}: {rules}\n"),
-            DraftEntry::Listed(rules) => {
-                listed += &format!("{about}  {name}: {rules}\n");
-                pages.extend(tool.page().filter(|page| is_listable(page)));
-            }
+            DraftEntry::Listed(rules) => listed += &format!("{about}  {name}: {rules}\n"),
         }
     }
     if dialect != Dialect::Catalogue {
@@ -107,17 +101,7 @@ pub(crate) fn draft_of_guesses(
     }
     text += "default: deny\n";
     match dialect {
-        Dialect::Native => {
-            text.extend([MASK_SECRETS, CLOSED_SECTIONS]);
-            if !pages.is_empty() {
-                text += "  uris:\n    # The pages that the allowed tools show.\n";
-            }
-            text.extend(
-                pages
-                    .iter()
-                    .map(|page| format!("    {}: {{}}\n", json!(page))),
-            );
-        }
+        Dialect::Native => text.extend([MASK_SECRETS, CLOSED_SECTIONS]),
         Dialect::Intercept | Dialect::Catalogue => {
             text += "# Only the native format can mask secrets, and deny resources and prompts.\n"
         }
@@ -129,13 +113,6 @@ pub(crate) fn draft_of_guesses(
         true => text + "tools: {}\n",
         false => text + "tools:\n" + &listed,
     }
-}
-
-/// Whether a policy takes this URI as an entry, and for itself alone.
-fn is_listable(uri: &str) -> bool {
-    let resources = json!({ "default": "deny", "uris": { uri: {} } });
-    let alone = json!({ "version": "1", "default": "deny", "resources": resources });
-    is_plain_name(uri) && !uri.contains('%') && proto::policy::load(&alone.to_string()).is_ok()
 }
 
 /// Whether a name that a stranger chose can be written into a policy. `*` would be a rule for other names too, and a policy

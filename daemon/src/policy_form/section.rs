@@ -115,13 +115,7 @@ impl PolicyForm {
         if self.has_section() {
             return Ok(self.clone());
         }
-        let mut text = self.with_default(self.allows_others())?.editable()?;
-        if PolicySection::OPTIONAL.contains(&self.section) {
-            for pages in self.loaded_entries() {
-                text.set(&self.section.path(&pages.name, &[]), value::map([]))?;
-            }
-        }
-        self.reread(&text, Field::Row)
+        self.with_default(self.allows_others())
     }
 
     /// The document with a new entry without rules.
@@ -143,9 +137,8 @@ impl PolicyForm {
         let mut text = self.editable().ok().filter(|_| self.has_section())?;
         text.remove(&[Step::Field(self.section.key())]).ok()?;
         let without = self.reread(&text, Field::Row).ok()?;
-        let entries = |form: &Self| serde_json::to_string(form.loaded_entries()).ok();
-        let has_no_entry = self.entries().is_empty() || entries(self) == entries(&without);
-        (has_no_entry && without.allows_others() == self.allows_others()).then_some(without)
+        let is_idle = self.entries().is_empty() && without.allows_others() == self.allows_others();
+        is_idle.then_some(without)
     }
 
     pub(super) fn loaded_entries(&self) -> &[ir::Tool] {

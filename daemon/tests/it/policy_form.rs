@@ -447,7 +447,7 @@ fn a_conversion_and_a_new_entry_keep_what_a_missing_section_meant() {
     let inherited = read("version: '1'\ndefault: deny\ntools: { a: {} }\n").in_section(resources);
     let added = inherited.with_entry("db://notes").unwrap();
     assert!(!added.allows_others());
-    assert!(added.names().eq(["ui://*", "db://notes"]));
+    assert!(added.names().eq(["db://notes"]));
     let emptied = added.without("db://notes").unwrap();
     assert_eq!(
         emptied.without_idle_section().unwrap().text(),

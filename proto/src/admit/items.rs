@@ -3,10 +3,11 @@
 
 use super::{Caller, Subject, target_of};
 use crate::{
-    mcp::Named,
+    mcp::{Named, apps},
     policy::{Denial, Policy, TargetKind, ToolCall, Usage, Verdict},
     scan::{Envelope, Value, splice::spelled_like},
 };
+use std::borrow::Cow;
 
 #[inline(never)]
 pub(super) fn admit<'a>(
@@ -65,16 +66,7 @@ fn closure<'a>(message: &Envelope<'_>, policy: &'a Policy) -> Option<Denial<'a>>
         Named::Directory => {
             resources?.directory_closure(message.uri.as_deref().unwrap_or_default())
         }
-        Named::Subscriptions => spelled_like(params, "notifications")
-            .flat_map(|wanted| spelled_like(wanted, "resourceSubscriptions"))
-            .flat_map(|uris| {
-                if uris.raw().starts_with(b"\"") {
-                    vec![uris]
-                } else {
-                    uris.elements().collect()
-                }
-            })
-            .find_map(of_uri),
+        Named::Subscriptions => subscribed(params).find_map(of_uri),
         Named::Reference => spelled_like(params, "ref").find_map(|reference| {
             let of_prompt = spelled_like(reference, "name").find_map(|name| {
                 let name = name.as_str().unwrap_or_default();
@@ -89,6 +81,34 @@ fn closure<'a>(message: &Envelope<'_>, policy: &'a Policy) -> Option<Denial<'a>>
             })
         }),
     }
+}
+
+fn subscribed(params: Value<'_>) -> impl Iterator<Item = Value<'_>> {
+    spelled_like(params, "notifications")
+        .flat_map(|wanted| spelled_like(wanted, "resourceSubscriptions"))
+        .flat_map(|uris| {
+            if uris.raw().starts_with(b"\"") {
+                vec![uris]
+            } else {
+                uris.elements().collect()
+            }
+        })
+}
+
+/// The pages of MCP Apps that a request names, under any spelling of its keys.
+#[inline(never)]
+pub fn named_pages<'a>(message: &Envelope<'a>) -> Vec<Cow<'a, str>> {
+    let params = Value::new(message.params.unwrap_or(b"{}"));
+    let uris: Vec<Value<'a>> = match message.mcp_method().names() {
+        Named::Nothing | Named::Tool | Named::Prompt | Named::Task | Named::Event => Vec::new(),
+        Named::Resource | Named::Skill | Named::Directory => spelled_like(params, "uri").collect(),
+        Named::Subscriptions => subscribed(params).collect(),
+        Named::Reference => spelled_like(params, "ref")
+            .flat_map(|reference| spelled_like(reference, "uri"))
+            .collect(),
+    };
+    let uris = uris.iter().filter_map(Value::as_str);
+    uris.filter(|uri| apps::may_be_page(uri)).collect()
 }
 
 /// A completion carries the argument that is being typed, and under `context` those that are settled.

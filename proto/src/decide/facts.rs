@@ -5,7 +5,10 @@ use crate::{
     identity::Claims,
     limit::{CounterKey, Limit},
     mcp::DefinitionKind,
-    policy::{ArgumentTypes, Denial, Dispatch, InnerFacts, InnerTool, Rating, Target, Usage},
+    policy::{
+        ArgumentTypes, Denial, Dispatch, InnerFacts, InnerTool, PageOwner, Policy, Rating, Target,
+        Usage,
+    },
 };
 use std::cell::Cell;
 
@@ -82,13 +85,8 @@ pub trait Facts {
     fn is_schema_withheld(&self, tool: &str) -> Fact<bool, Self::Missing>;
     fn schema(&self, target: Target<'_>) -> Fact<Option<&[u8]>, Self::Missing>;
 
-    /// Whether a tool names this page in its definition, of those that `is_allowed` accepts by
-    /// their names and their most harmless calls.
-    fn is_page_of(
-        &self,
-        uri: &str,
-        is_allowed: &dyn Fn(&str, Rating) -> bool,
-    ) -> Fact<bool, Self::Missing>;
+    /// The greatest [`Policy::page_owner`] among the server's tools.
+    fn page_owner(&self, uri: &str, policy: &Policy) -> Fact<PageOwner, Self::Missing>;
 
     /// Without a `name`, this only tells whether the pins can be read.
     fn pin(&self, kind: DefinitionKind, name: Option<&str>) -> Fact<Pin, Self::Missing>;

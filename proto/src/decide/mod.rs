@@ -18,12 +18,12 @@ mod webhooks;
 pub use facts::{Answer, Fact, Facts, Marked, Pin, PolicyFacts, Unknown};
 
 use crate::{
-    admit::{Caller, Subject},
-    mcp::Named,
+    admit::{Caller, Subject, named_pages},
     policy::{Budget, Denial, InnerTool, Policy, Prices, Verdict},
     scan::Envelope,
 };
 use inner::Reach;
+use std::borrow::Cow;
 
 macro_rules! steps {
     ($($(#[doc = $text:literal])+ $step:ident,)+) => {
@@ -89,17 +89,14 @@ pub struct Request<'a> {
 }
 
 impl<'a> Request<'a> {
-    /// Its policy and its URI, if it passes only when that is the page of an allowed tool. Any URI
-    /// counts, because the rules read several spellings as `ui://`.
+    /// The pages of MCP Apps that it names. Their server's tools are needed to judge those.
     #[inline]
-    pub fn page(&self) -> Option<(&'a Policy, &'a str)> {
-        let Subject::Items(message) = self.subject else {
-            return None;
-        };
-        let policy = self.policy.filter(|policy| policy.admits_only_pages())?;
-        let names = message.mcp_method().names();
-        let is_of_uri = matches!(names, Named::Resource | Named::Skill | Named::Directory);
-        Some((policy, message.uri.as_deref().filter(|_| is_of_uri)?))
+    pub fn pages(&self) -> Vec<Cow<'a, str>> {
+        if let Subject::Items(message) = self.subject {
+            named_pages(message)
+        } else {
+            Vec::new()
+        }
     }
 }
 

@@ -19,15 +19,17 @@ impl<F: Facts> Judge<'_, '_, F> {
         self.decision.verdict = admit(subject, *policy, caller, &lent);
         self.heed(lent)?;
         if matches!(subject, Subject::Items(_)) {
-            self.page()?;
+            for uri in self.request.pages() {
+                self.page(&uri)?;
+            }
         }
         Ok(())
     }
 
-    /// Without a section `resources`, denies a page that no allowed tool names.
+    /// Lets a page without an entry follow its tool.
     #[inline(never)]
-    fn page(&mut self) -> Result<(), F::Missing> {
-        let Some((policy, uri)) = self.request.page() else {
+    fn page(&mut self, uri: &str) -> Result<(), F::Missing> {
+        let Some(policy) = self.request.policy else {
             return Ok(());
         };
         if let Verdict::Deny(_)
@@ -37,10 +39,16 @@ impl<F: Facts> Judge<'_, '_, F> {
         {
             return Ok(());
         }
-        let is_allowed = |tool: &str, mildest| policy.allows_tool(tool, mildest);
-        let denial = match self.facts.is_page_of(uri, &is_allowed) {
-            Ok(true) => None,
-            Ok(false) | Err(Unknown::PinsUnread) => policy.page_denial(uri),
+        let denial = match policy.page_denial(uri, |policy| self.facts.page_owner(uri, policy)) {
+            Ok(denial) => denial,
+            Err(Unknown::PinsUnread) => {
+                let message = "The tool of this page is not known, because its accepted definition cannot be read now";
+                Some(Denial::for_now(
+                    Code::Unreachable,
+                    "(gateway)",
+                    message.to_owned(),
+                ))
+            }
             Err(Unknown::Missing(fact)) => return Err(fact),
             Err(Unknown::ListFailed(why)) => {
                 let message = format!(

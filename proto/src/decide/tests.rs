@@ -4,8 +4,8 @@ use crate::{
     limit::{CounterKey, Limit, Window},
     mcp::{DefinitionKind, Era},
     policy::{
-        ArgumentTypes, BudgetTerms, Code, Dispatch, Price, Rating, Risk, Target, Usage, compile,
-        load, report::NOWHERE,
+        ArgumentTypes, BudgetTerms, Code, Dispatch, PageOwner, Price, Rating, Risk, Target, Usage,
+        compile, load, report::NOWHERE,
     },
     scan::{self, Body, Bounds, Sender},
 };
@@ -206,8 +206,8 @@ impl Facts for Scene {
         Ok(None)
     }
 
-    fn is_page_of(&self, _: &str, _: &dyn Fn(&str, Rating) -> bool) -> Fact<bool, Step> {
-        Ok(true)
+    fn page_owner(&self, _: &str, _: &Policy) -> Fact<PageOwner, Step> {
+        Ok(PageOwner::Allowed)
     }
 
     fn pin(&self, _: DefinitionKind, _: Option<&str>) -> Fact<Pin, Step> {

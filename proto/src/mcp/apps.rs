@@ -10,11 +10,14 @@ pub const OTHER_KEYS: [&str; 2] = ["ui/resourceUri", "openai/outputTemplate"];
 /// At an endpoint for several servers, this parameter says whose page a URI means.
 const SERVER_PARAMETER: &str = "dev.tollgate.server=";
 
-/// The pattern of a policy that matches every page.
-pub const ALL_PAGES: &str = "ui://*";
-
 pub fn is_page(uri: &str) -> bool {
     uri.starts_with("ui://")
+}
+
+/// Like [`is_page`], for every spelling that a server may accept.
+pub fn may_be_page(uri: &str) -> bool {
+    let scheme = uri.trim_start().get(..3);
+    scheme.is_some_and(|scheme| scheme.eq_ignore_ascii_case("ui:"))
 }
 
 /// The URIs that a tool's definition names as its page, the preferred one first.

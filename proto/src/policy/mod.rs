@@ -8,6 +8,7 @@
 //!
 //! - `report`: what `tollgate check` prints
 //! - `remedy`: which line would allow a denied call?
+//! - `pages`: does the page of an MCP App follow an allowed tool?
 //! - `conformance`: would a server read these arguments as an outside decider does?
 //! - `requirements`: on what does the verdict about a tool depend?
 //! - `outlook`: does a tool pass, ask or is it denied?
@@ -56,6 +57,7 @@ mod like;
 mod missing;
 pub mod number;
 pub mod outlook;
+mod pages;
 pub mod path;
 mod pattern;
 mod posture;
@@ -91,6 +93,7 @@ pub use hold::Question;
 pub use ir::Scan;
 pub use ir::{Dialect, Target, TargetKind};
 pub use keys::Keys;
+pub use pages::{PageOwner, may_be_same_page};
 pub use posture::{BASELINE_RULE, GUARDED_FILE_REASON, GUARDED_PLACE_REASON, POSTURE_RULE};
 pub use prices::{Price, Prices, UnknownCost};
 pub use requirements::Requirements;

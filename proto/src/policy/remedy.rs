@@ -6,7 +6,6 @@ use super::{
     entries::exception_line,
     ir::{Target, TargetKind},
 };
-use crate::mcp::apps::ALL_PAGES;
 
 /// Longest name or URI that a line repeats, bytes.
 const NAME_BYTES_MAX: usize = 256;
@@ -48,12 +47,8 @@ impl Rules {
                 "To allow all {section}, add `{section}: {{ default: allow }}` to the policy"
             ));
         }
-        let mut entries = format!("\"{name}\": {{}}");
-        if !self.tools.is_empty() {
-            entries += &format!(", \"{ALL_PAGES}\": {{}}");
-        }
         Some(format!(
-            "To allow it, add `{section}: {{ default: deny, {list}: {{ {entries} }} }}` to the policy"
+            "To allow it, add `{section}: {{ default: deny, {list}: {{ \"{name}\": {{}} }} }}` to the policy"
         ))
     }
 

@@ -316,8 +316,8 @@ fn others(policy: &ir::Policy) -> Vec<(String, String)> {
             .as_ref()
             .map(|section| (section.tools.len(), section.unlisted))
         {
-            Some((listed, _)) if ir::is_unwritten(section) => {
-                let pages = if listed > 0 {
+            Some(_) if ir::is_unwritten(section) => {
+                let pages = if name == "resources" && !policy.tools.is_empty() {
                     " but the pages of allowed MCP Apps"
                 } else {
                     ""

@@ -9,10 +9,9 @@ use super::{
     entries::in_force,
     ir::{Guards, Literal, Target, TargetKind, Test},
     like::LikePattern,
-    risk::Rating,
     text, uri,
 };
-use crate::{mask::MaskSide, names::Glob};
+use crate::{mask::MaskSide, mcp::apps, names::Glob};
 use smallvec::SmallVec;
 use std::borrow::Cow;
 
@@ -65,24 +64,6 @@ impl Policy {
         };
         let escaped = self.guards(event).into_iter().find_map(of_guards);
         escaped.or_else(|| self.marks_of(event).first().map(|_| "marks"))
-    }
-
-    /// Whether a resource passes only as the page of an allowed tool, because `default: deny`
-    /// stands in for the section `resources`.
-    pub fn admits_only_pages(&self) -> bool {
-        (self.resources.iter()).any(|section| section.rules().any(|own| own.is_inherited))
-    }
-
-    /// The denial of a page that no allowed tool names.
-    pub fn page_denial(&self, uri: &str) -> Option<Denial<'_>> {
-        let section = self.resources.as_ref()?;
-        section.first_denial(|own| own.is_inherited.then(|| own.default_denial(uri)))
-    }
-
-    /// Whether some call of a tool may pass. `mildest` rates its most harmless one.
-    pub fn allows_tool(&self, tool: &str, mildest: Rating) -> bool {
-        let is_hidden = self.rules().any(|own| own.hidden.find(tool).is_some());
-        !is_hidden && self.closure(tool).is_none() && !self.denies_by_risk(tool, mildest)
     }
 
     /// Why every use of this resource or prompt is denied, if it is. Such a one is not listed, completed or subscribed to.
@@ -155,7 +136,12 @@ impl Rules {
 
     #[cold]
     fn plans_of_uri(&self, uri: &str) -> Result<Plans<'_>, Denial<'static>> {
-        self.plans_of(&self.entry_name(uri)?)
+        let plans = self.plans_of(&self.entry_name(uri)?)?;
+        // `Policy::page_denial` judges such a page in the place of the default.
+        if plans.is_empty() && apps::is_page(uri) {
+            return Ok(Plans::inline([&self.for_all]));
+        }
+        Ok(plans)
     }
 
     /// For a text from [`Self::entry_name`]. There is no plan for a name that the default denies.
@@ -192,7 +178,7 @@ impl Rules {
     }
 
     #[cold]
-    fn default_denial(&self, name: &str) -> Denial<'static> {
+    pub(super) fn default_denial(&self, name: &str) -> Denial<'static> {
         let message = format!(
             "The policy does not list the {} {} and denies by default",
             self.kind.noun(),

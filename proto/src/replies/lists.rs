@@ -7,10 +7,13 @@ use super::{
 };
 use crate::{
     mcp::{DefinitionKind, Era},
-    policy::ir::{Target, TargetKind},
+    policy::{
+        PageOwner,
+        ir::{Target, TargetKind},
+    },
     scan::{Object, Value, splice::spelled_like, value::Type},
 };
-use std::borrow::Cow;
+use std::{borrow::Cow, convert::Infallible};
 
 /// The member of a result that is a list, the member of an entry that names it, and what that name stands for.
 const LISTS: [(&str, &str, TargetKind); 6] = [
@@ -197,9 +200,15 @@ fn shown<'e>(
             section.closure(target.name)
         }
     });
-    if let Some(policy) = policy.filter(|policy| section.is_some() && policy.admits_only_pages())
+    let owner = |policy: &_| {
+        let pages = rules.pages.as_ref();
+        Ok::<_, Infallible>(pages.map_or(PageOwner::None, |pages| pages.owner(target.name, policy)))
+    };
+    if let Some(policy) = policy
+        && rules.has_sections
         && target.kind == TargetKind::Resource
-        && !(rules.pages.iter()).any(|pages| pages.is_of_allowed_tool(target.name, policy))
+        && !is_template
+        && let Ok(Some(_)) = policy.page_denial(target.name, owner)
     {
         return None;
     }

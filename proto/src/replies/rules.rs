@@ -9,7 +9,7 @@ use crate::{
         skills::{self, DynamicSkills, SKILLS_EXTENSION},
     },
     policy::{
-        Policy, Rating,
+        PageOwner, Policy, Rating,
         ir::{ResultMax, Target, TargetKind},
     },
     scan::{Envelope, Value, splice::spelled_like},
@@ -25,8 +25,8 @@ pub trait AcceptedDefinitions: std::fmt::Debug {
 
 /// The tools that a server has listed, as far as they name the pages of MCP Apps.
 pub trait NamedPages: std::fmt::Debug {
-    /// Whether a tool that the policy allows names this page.
-    fn is_of_allowed_tool(&self, uri: &str, policy: &Policy) -> bool;
+    /// The greatest [`Policy::page_owner`] among them.
+    fn owner(&self, uri: &str, policy: &Policy) -> PageOwner;
 }
 
 /// Rates the most harmless call of a listed tool, by its name. `None`: that is not known.
@@ -135,7 +135,7 @@ pub struct ReplyRules {
     pub credentials: Arc<[Box<str>]>,
     /// The tools that it has listed, whose handles no mask takes for secrets.
     pub tools: Option<Arc<dyn DeclaredHandles + Send + Sync>>,
-    /// Set if [`Policy::admits_only_pages`], and the server has listed its tools.
+    /// Set if the policy has sections, and the server has listed its tools.
     pub pages: Option<Arc<dyn NamedPages + Send + Sync>>,
     pub dynamic_skills: Option<Arc<DynamicSkills>>,
     pub events: Option<Box<EventRules>>,

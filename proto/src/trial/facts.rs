@@ -6,7 +6,10 @@ use crate::{
     identity::Claims,
     limit::{CounterKey, Limit},
     mcp::DefinitionKind,
-    policy::{ArgumentTypes, Denial, Dispatch, InnerTool, Rating, Risk, Target, TargetKind, Usage},
+    policy::{
+        ArgumentTypes, Denial, Dispatch, InnerTool, PageOwner, Policy, Rating, Risk, Target,
+        TargetKind, Usage,
+    },
     scan::Value,
 };
 use std::cell::{Cell, OnceCell};
@@ -146,9 +149,9 @@ impl Facts for GivenFacts<'_> {
         Ok(None)
     }
 
-    fn is_page_of(&self, _: &str, _: &dyn Fn(&str, Rating) -> bool) -> Fact<bool, InnerTool> {
+    fn page_owner(&self, _: &str, _: &Policy) -> Fact<PageOwner, InnerTool> {
         self.lacks_pages.set(true);
-        Ok(true)
+        Ok(PageOwner::Allowed)
     }
 
     fn pin(&self, _: DefinitionKind, name: Option<&str>) -> Fact<Pin, InnerTool> {

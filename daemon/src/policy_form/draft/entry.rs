@@ -7,9 +7,7 @@ use serde_json::{Value, json};
 
 pub(super) enum DraftEntry {
     Hidden,
-    /// The rules that deny every call.
-    Denied(String),
-    /// Other rules.
+    /// Its rules, which may deny every call.
     Listed(String),
 }
 
@@ -23,7 +21,7 @@ impl DraftEntry {
         posture: Option<Posture>,
     ) -> Self {
         if guess.calls_others() {
-            return Self::Denied(dialect.deny());
+            return Self::Listed(dialect.deny());
         }
         let risk = guess.risk();
         match posture {
@@ -43,7 +41,7 @@ impl DraftEntry {
             ToolClass::Write => Some(30),
             ToolClass::Execute => Some(10),
             ToolClass::Destructive if dialect != Dialect::Catalogue => return Self::Hidden,
-            ToolClass::Destructive | ToolClass::Financial => return Self::Denied(dialect.deny()),
+            ToolClass::Destructive | ToolClass::Financial => return Self::Listed(dialect.deny()),
         };
         let approval = if risk.least.risk == Risk::Critical {
             Some(approval_of_all(risk.least))
@@ -58,13 +56,13 @@ impl DraftEntry {
         for choice in &risk.choices {
             let passing = passing(choice, Posture::ReadOnly);
             if passing.is_empty() {
-                return Self::Denied(Dialect::Native.deny());
+                return Self::Listed(Dialect::Native.deny());
             } else if passing.len() < choice.values.len() {
                 conditions.push(condition(choice, "in", &passing.into()));
             }
         }
         if Posture::ReadOnly.restricts(risk.least) {
-            return Self::Denied(Dialect::Native.deny());
+            return Self::Listed(Dialect::Native.deny());
         }
         let requirement = format!("require: [{{ conditions: [{}] }}]", conditions.join(", "));
         Self::Listed(native((!conditions.is_empty()).then_some(requirement)))

@@ -176,6 +176,65 @@ fn default_deny_without_sections_gives_empty_lists_and_only_the_pages_of_allowed
 }
 
 #[test]
+fn a_page_follows_its_tool_unless_an_entry_matches_it() {
+    let _simulation = Simulation::start();
+    let denied = json!({ "deny_if": [{ "conditions": [] }] });
+    let uris = json!({ "ui://echo/*": denied, "ui://hidden/*": {} });
+    for (resources, passing) in [
+        (json!({ "default": "deny" }), &["echo"][..]),
+        (json!({ "default": "allow" }), &["echo", "nobody"]),
+        (Value::Null, &["echo", "nobody"]),
+        (json!({ "default": "deny", "uris": uris }), &["hidden"]),
+    ] {
+        let mut rules = json!({ "hide": ["hidden"], "tools": { "denied": denied } });
+        if !resources.is_null() {
+            rules["resources"] = resources.clone();
+        }
+        in_both_eras_under(&rules, |request| {
+            let passes =
+                |method, uri: &str| code(&request(method, json!({ "uri": uri }))).is_none();
+            for tool in ["hidden", "denied", "echo", "nobody"] {
+                let page = format!("ui://{tool}/view.html");
+                assert_eq!(
+                    passes("resources/read", &page),
+                    passing.contains(&tool),
+                    "{page} under {resources}"
+                );
+            }
+            for page in ["ui://%64enied/view.html", "UI://denied//view.html?a"] {
+                assert!(!passes("resources/read", page), "{page} under {resources}");
+            }
+            if !resources.is_null() {
+                let listed = request("resources/list", json!({})).to_string();
+                for tool in ["hidden", "denied", "echo"] {
+                    assert_eq!(
+                        listed.contains(&format!("ui://{tool}/")),
+                        passing.contains(&tool),
+                        "{listed}"
+                    );
+                }
+            }
+        });
+    }
+}
+
+#[test]
+fn only_the_page_of_an_allowed_tool_can_be_subscribed_to() {
+    let _simulation = Simulation::start();
+    let (server, grant) = (library(true), new_token());
+    let rules = json!({ "hide": ["hidden"], "resources": { "default": "deny" } });
+    let gate = Gate::start(&config(&server.entry(), rules, &[&grant]));
+    let uris = ["ui://echo/view.html", "ui://hidden/view.html"];
+    for (count, expected) in [(1, None), (2, Some("default"))] {
+        let params = json!({ "notifications": { "resourceSubscriptions": uris[..count] } });
+        let reply = gate
+            .client("s", &grant)
+            .modern("subscriptions/listen", params);
+        assert_eq!(code(&reply.message()), expected);
+    }
+}
+
+#[test]
 fn a_suggestion_that_names_a_denied_resource_is_left_out() {
     let _simulation = Simulation::start();
     in_both_eras(|request| {

@@ -176,17 +176,12 @@ fn a_missing_section_inherits_the_default_and_its_denial_tells_the_line_to_add()
         let line = sentence.split('`').nth(1).expect("a line");
         let mended = native(&format!("{rest}\n{line}"));
         assert!(passes(&mended, kind, name), "{line}");
-        assert!(passes(&mended, TargetKind::Resource, page), "{line}");
+        assert!(!line.contains("ui://"), "{line}");
         assert_eq!(passes(&mended, kind, "db://other"), other_passes, "{line}");
         assert_ne!(mended.revision, policy.revision);
     }
     assert!(passes(&policy, TargetKind::Resource, page));
     assert!(!passes(&policy, TargetKind::Resource, "ui://app/../secret"));
-    assert!(!passes(
-        &native("default: deny"),
-        TargetKind::Resource,
-        page
-    ));
     assert!(!native("default: allow").uses.has_sections);
     let foreign = "default: deny\ntools: { a: { rules: [] } }";
     for policy in [native(foreign), compile(foreign)] {

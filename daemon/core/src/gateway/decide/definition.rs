@@ -48,7 +48,7 @@ impl<'a> Checks<'a> {
             || request.may_name_tool
             || request.enforces_pins
             || !policy.uses.deciders.is_empty();
-        let kind = if request.page().is_some() {
+        let kind = if !request.pages().is_empty() {
             DefinitionKind::Tool
         } else {
             match is_needed.then(|| request.subject.target())??.kind {

@@ -13,7 +13,10 @@ use proto::{
     decide::{Answer, Fact, Facts, Marked, Pin, Unknown},
     identity::Claims,
     mcp::DefinitionKind,
-    policy::{ArgumentTypes, Denial, Dispatch, InnerTool, Rating, Target, TargetKind, Usage},
+    policy::{
+        ArgumentTypes, Denial, Dispatch, InnerTool, PageOwner, Policy, Rating, Target, TargetKind,
+        Usage,
+    },
 };
 use std::{cell::OnceCell, time::Duration};
 
@@ -58,6 +61,11 @@ impl<'s> NodeFacts<'s> {
             listed => listed,
         }
     }
+}
+
+/// What the tool of this `name` makes of a page, for a request and for a list alike.
+pub(super) fn page_owner(policy: &Policy, uri: &str, name: &str, tool: &Definition) -> PageOwner {
+    policy.page_owner(uri, name, tool.pages(), tool.guess().settled.mildest())
 }
 
 impl Facts for NodeFacts<'_> {
@@ -148,28 +156,23 @@ impl Facts for NodeFacts<'_> {
         Ok(best.map(Definition::schema))
     }
 
-    fn is_page_of(
-        &self,
-        uri: &str,
-        is_allowed: &dyn Fn(&str, Rating) -> bool,
-    ) -> Fact<bool, NeededFact> {
+    fn page_owner(&self, uri: &str, policy: &Policy) -> Fact<PageOwner, NeededFact> {
+        let mut owner = PageOwner::None;
         let Some(snapshot) = self.snapshot else {
-            return Ok(false);
+            return Ok(owner);
         };
         for name in snapshot.tools_with_page(uri) {
-            if let Some(tool) = self.named_definition(name)?
-                && tool.names_page(uri)
-                && is_allowed(name, tool.guess().settled.mildest())
-            {
-                return Ok(true);
+            if let Some(tool) = self.named_definition(name)? {
+                owner = owner.max(page_owner(policy, uri, name, tool));
             }
         }
-        // A server may name pages only to clients that can show them, so a denial needs a list
-        // that this request has asked for.
+        // A server may name pages only to clients that can show them, so any other answer needs a
+        // list that this request has asked for.
         match &self.checks.facts().listed {
-            Some(Ok(own)) if own.key == snapshot.key => Ok(false),
+            _ if owner == PageOwner::Allowed => Ok(owner),
+            Some(Ok(own)) if own.key == snapshot.key => Ok(owner),
             Some(Err(why)) => Err(Unknown::ListFailed(why.clone())),
-            _ if !self.checks.may_list_tools() || !self.checks.starts_call() => Ok(false),
+            _ if !self.checks.may_list_tools() || !self.checks.starts_call() => Ok(owner),
             _ => Err(Unknown::Missing(NeededFact::List(
                 snapshot.key.clone().into(),
             ))),

@@ -1,5 +1,6 @@
 //! Gives the reader of replies the rules of an exchange, and acts on what they find.
 
+use super::facts::page_owner;
 use crate::{
     base::{
         clock,
@@ -16,7 +17,7 @@ use crate::{
 };
 use proto::{
     mcp::{self, DefinitionKind, PassedMethods},
-    policy::Policy,
+    policy::{PageOwner, Policy},
     replies::{
         Awaited, Buffering, EventRules, Findings, NamedPages, Reader, ReplyRules, ReplyScans,
         ResponseKind,
@@ -73,7 +74,7 @@ pub fn apply(
         rules.tools = tools().map(|tools| tools as _);
     }
     if !is_call {
-        if policy.is_some_and(|policy| policy.admits_only_pages()) {
+        if policy.is_some_and(|policy| policy.uses.has_sections) {
             rules.pages = tools().map(|tools| tools as _);
         }
         rules.overrides.clone_from(&server.rules.overrides);
@@ -87,12 +88,10 @@ pub fn apply(
 }
 
 impl NamedPages for Tools {
-    fn is_of_allowed_tool(&self, uri: &str, policy: &Policy) -> bool {
-        self.with_page(uri).any(|name| {
-            self.get(name).is_some_and(|tool| {
-                tool.names_page(uri) && policy.allows_tool(name, tool.guess().settled.mildest())
-            })
-        })
+    fn owner(&self, uri: &str, policy: &Policy) -> PageOwner {
+        let tools = self.with_page(uri);
+        let owners = tools.filter_map(|name| Some(page_owner(policy, uri, name, self.get(name)?)));
+        owners.max().unwrap_or(PageOwner::None)
     }
 }
 

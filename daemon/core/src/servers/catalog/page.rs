@@ -13,11 +13,12 @@ use proto::{
         DefinitionKind, apps,
         params::{self, ParamHeader},
     },
-    policy::ArgumentTypes,
+    policy::{ArgumentTypes, may_be_same_page},
     replies::MildestRatings,
     scan::{KnownList, Value},
 };
 use std::{
+    borrow::Cow,
     collections::{BTreeSet, HashMap, hash_map::Entry},
     hash::{Hash, Hasher},
     sync::{Arc, OnceLock},
@@ -149,9 +150,14 @@ impl Definition {
         schema.map_or(b"{}", |schema| schema.raw())
     }
 
-    /// Whether this URI is the page that shows its results as an MCP App.
+    /// Whether this URI may be the page that shows its results as an MCP App.
     pub fn names_page(&self, uri: &str) -> bool {
-        apps::pages_of(Value::new(&self.json)).any(|page| page == uri)
+        self.pages().any(|page| may_be_same_page(&page, uri))
+    }
+
+    /// The URIs that it names as its page.
+    pub fn pages(&self) -> impl Iterator<Item = Cow<'_, str>> {
+        apps::pages_of(Value::new(&self.json))
     }
 
     /// The `Mcp-Param-*` headers that it declares.

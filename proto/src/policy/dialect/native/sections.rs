@@ -2,12 +2,11 @@
 
 use super::{Allow, Rules, entry};
 use crate::{
-    doc::{Entries, Pos, Spanned},
+    doc::{Entries, Spanned},
     mask::MaskSide,
-    mcp::apps::ALL_PAGES,
     policy::{
         dialect::{Diagnostics, below, names},
-        ir::{Amount, Guards, Policy, SourceLocation, Subject, TargetKind, Tool, Unlisted},
+        ir::{Amount, Policy, SourceLocation, Subject, TargetKind, Tool, Unlisted},
         path::Path,
         uri,
     },
@@ -112,16 +111,7 @@ pub(super) fn inherited(kind: TargetKind, whole: &Policy) -> Option<Box<Policy>>
     if whole.unlisted == Unlisted::Allow {
         return None;
     }
-    // An allowed tool may need its page, and only the server knows which one that is. The decision
-    // therefore denies a page that this entry admits, unless an allowed tool names it.
-    let pages = (kind == TargetKind::Resource && !whole.tools.is_empty()).then(|| Tool {
-        place: SourceLocation::new(Pos { line: 1, column: 1 }, "(pages of apps)"),
-        name: ALL_PAGES.to_owned(),
-        steps: Vec::new(),
-        guards: Guards::default(),
-        instead_of: Vec::new(),
-    });
-    let mut section = section(kind, Allow::Deny, pages.into_iter().collect(), whole);
+    let mut section = section(kind, Allow::Deny, Vec::new(), whole);
     section.is_inherited = true;
     Some(section)
 }
