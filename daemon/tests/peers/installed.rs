@@ -28,6 +28,7 @@ enum Set {
     Otlp,
     FastMcp,
     Skills,
+    LangChain,
 }
 
 impl Set {
@@ -40,6 +41,7 @@ impl Set {
             Set::Otlp => ("requirements-otlp.txt", "otlp"),
             Set::FastMcp => ("requirements-fastmcp.txt", "fastmcp"),
             Set::Skills => ("requirements-skills.txt", "skills"),
+            Set::LangChain => ("../agents/requirements-mcp1.txt", "langchain"),
         }
     }
 }
@@ -317,6 +319,30 @@ pub fn fastmcp_skills() -> Command {
     let mut command = Command::new(installed(Set::Skills).join("bin/python"));
     command.arg(sources().join("skills.py"));
     command
+}
+
+/// The command line of `tests/peers/searching.py`, a server of FastMCP, without its file.
+pub fn fastmcp_searching() -> [String; 2] {
+    [
+        installed(Set::Skills).join("bin/python"),
+        sources().join("searching.py"),
+    ]
+    .map(|path| path.display().to_string())
+}
+
+/// Calls a tool so often with PyPI `langchain-mcp-adapters`: see `tests/peers/reconnecting.py`.
+pub fn langchain_calls(tool: &str, calls: usize, connections: &Value) -> Vec<String> {
+    let child = Command::new(installed(Set::LangChain).join("bin/python"))
+        .arg(sources().join("reconnecting.py"))
+        .args([tool, &calls.to_string(), &connections.to_string()])
+        .stdin(Stdio::null())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped())
+        .spawn()
+        .unwrap();
+    let (ok, stdout, stderr) = output(child, CLIENT_MAX);
+    assert!(ok, "LangChain failed:\n{stdout}\n{stderr}");
+    stdout.lines().map(str::to_owned).collect()
 }
 
 /// The command lines of `tests/peers/spellings.py` and `spellings.mjs`, one for each SDK.

@@ -6,6 +6,7 @@
 )]
 
 mod credentials;
+mod defaults;
 mod demo;
 mod events;
 mod held_ways;
