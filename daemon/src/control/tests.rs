@@ -497,6 +497,12 @@ fn a_void_rule_or_a_blank_bound_cannot_be_put_and_is_named_if_it_is_already_stor
             "policy some, line 3: `dro.*` matches only",
         ),
         (
+            Kind::Policy,
+            "some",
+            "version: '1'\ndefault: deny\ntools: { '*': { marks: [seen] } }\n",
+            "policy some, line 3: this entry would allow every tool",
+        ),
+        (
             Kind::Server,
             "theirs",
             r#"{"url": "http://127.0.0.1:2/mcp", "prices": null}"#,

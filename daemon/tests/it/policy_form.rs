@@ -72,9 +72,9 @@ fn another_action_is_a_small_edit_in_the_style_of_the_document() {
             "tools:\n  # Reading\n  b: {}\nhide:\n  - a\n",
         ),
         (
-            "tools:\n  \"*\": { limits: [LIMIT] }\n",
+            "tools:\n  \"a*\": { limits: [LIMIT] }\n",
             Allow,
-            "tools:\n  \"*\": { limits: [LIMIT] }\n  a:\n    instead_of: \"*\"\n",
+            "tools:\n  \"a*\": { limits: [LIMIT] }\n  a:\n    instead_of: \"a*\"\n",
         ),
         (
             "tools:\n  a: &same {}\n  b: *same\nhide: [x]\n",

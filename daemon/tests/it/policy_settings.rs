@@ -218,7 +218,7 @@ tools:
     approve: [{ after: [untrusted], conditions: [{ path: args.message, op: not_like, value: ["*@example.com"] }] }]
     set: { args.user: { claim: sub } }
     authorize: [cerbos]
-resources: { default: deny, uris: { "ui://*": {}, "db://*": { marks: [untrusted] } } }
+resources: { default: deny, uris: { "db://*": { marks: [untrusted] } } }
 prompts: { default: allow, names: { leak: { deny_if: [{ conditions: [] }] } } }
 "#,
     );

@@ -110,9 +110,9 @@ impl Policy {
         })
     }
 
-    /// Under `default: deny`, denies a tool that only has the shape of one that calls others, unless
-    /// its entry has taken care of that. A name in its call may be a tool's that nobody has listed,
-    /// or something else, so the default can neither judge it nor let it pass.
+    /// Under `default: deny`, denies a tool that only has the shape of one that calls others,
+    /// unless its entry has taken care of that. A name in its call may be a tool's that nobody has
+    /// listed, or something else, so the default can neither judge it nor let it pass.
     pub fn doubt_denial(&self, tool: &str, dispatch: &Dispatch) -> Option<Denial<'_>> {
         let keys = match dispatch {
             Dispatch::By {

@@ -67,8 +67,8 @@ impl LikePattern {
         &self.written
     }
 
-    /// The domain that a pattern for text names behind a star, as `*.example.com` does. A URL of any
-    /// host may have that name in its path, and one of this host need not end with it. Only for
+    /// The domain that a pattern for text names behind a star, as `*.example.com` does. A URL of
+    /// any host may have that name in its path, and one of this host need not end with it. Only for
     /// what `is_url` does an unusual ending show a domain.
     pub(super) fn unbounded_host(&self, lets_pass: bool, is_url: bool) -> Option<&str> {
         let first = self.written.split('/').next()?;

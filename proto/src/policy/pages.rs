@@ -28,8 +28,8 @@ pub fn may_be_same_page(named: &str, requested: &str) -> bool {
 }
 
 impl Policy {
-    /// What a tool that names these `pages` makes of one. `mildest` rates its most harmless call. A tool allows its page
-    /// only as it has spelled it, and denies every spelling.
+    /// What a tool that names these `pages` makes of one. `mildest` rates its most harmless call. A
+    /// tool allows its page only as it has spelled it, and denies every spelling.
     pub fn page_owner<'p>(
         &self,
         uri: &str,

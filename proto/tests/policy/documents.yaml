@@ -198,8 +198,9 @@
         rules: [{action: deny, reason: Not for agents}]
   calls:
     - s=a x30 flux_edit_image -> admit
-    - 's=a flux_edit_image -> limit@/tools/flux_edit_image/rules/0: Limit of 30 per minute reached (session). Try again in 20 s.'
-    - s=b flux_edit_image -> admit
+    - 's=a flux_edit_image -> limit@/tools/flux_edit_image/rules/0: Limit of 30 per minute reached (grant). Try again in 20 s.'
+    - s=b flux_edit_image -> limit
+    - g=other s=c flux_edit_image -> admit
     - 'delete_everything -> rule@/tools/delete_everything/rules/0: Not for agents'
     - other -> admit
 
@@ -243,9 +244,9 @@
   calls:
     - 'a -> rule@/tools/a/rules/1: never'
     - x2 b -> admit
-    - 'b -> limit@/tools/b/rules/1: Limit of 2 per second reached (session). Try again in 1 s.'
+    - 'b -> limit@/tools/b/rules/1: Limit of 2 per second reached (grant). Try again in 1 s.'
     - t=1000 b -> admit
-    - 't=2000 b -> limit@/tools/b/rules/0: Limit of 3 per minute reached (session). Try again in 18 s.'
+    - 't=2000 b -> limit@/tools/b/rules/0: Limit of 3 per minute reached (grant). Try again in 18 s.'
     - x2 c -> admit
     - 'c -> limit@/tools/*/rules/0: enough. Try again in 800 s (about 13 minutes).'
 
@@ -267,7 +268,7 @@
       - action: deny
   calls:
     - s=1 x30 petri_extend -> admit
-    - 's=1 petri_extend -> limit@/petri_extend/rules/0: Limit of 30 per hour reached (session). Try again in 800 s (about 13 minutes).'
+    - 's=1 petri_extend -> limit@/petri_extend/rules/0: Limit of 30 per hour reached (grant). Try again in 800 s (about 13 minutes).'
     - 'drop -> rule@/drop/rules/0: The policy denies this tool'
     - other -> admit
 

@@ -180,7 +180,7 @@
 - case: equal identities
   document: |
     version: "1"
-    default: deny
+    default: allow
     all_tools:
       limits:
       - {counter: c, window: minute, max: 1}
@@ -400,7 +400,7 @@
     - 'Error 10:20 /tools/a/rules/5/rate_limit `30/week` is not a rate: write N/minute, N/hour or N/day'
     - 'Error 11:20 /tools/a/rules/6/rate_limit expected a mapping, found a number'
     - 'Error 12:16 /tools/a/rules/7/action `log` is none of allow, deny, require_approval'
-    - 'Error 14:7 /tools/a/rules/9 the same counter as at 13:7: `_rate_2s`, scope session; give one of them another `counter`, window or scope'
+    - 'Error 14:7 /tools/a/rules/9 the same counter as at 13:7: `_rate_2s`, scope grant; give one of them another `counter`, window or scope'
 
 - case: catalogue, read and still wrong
   document: |
@@ -424,7 +424,7 @@
     - 'Error 7:37 /tools/a/rules/3/rate_limit/window the window is a number of seconds, 1 to 31622400, at most three decimals'
     - 'Error 8:37 /tools/a/rules/4/rate_limit/window the window is a number of seconds, 1 to 31622400, at most three decimals'
     - 'Error 10:26 /tools/a/rules/6/rate_limit/max `1.5`: the amount is too precise: at most 6 decimals and 15 significant digits'
-    - 'Error 12:7 /tools/a/rules/8 the same counter as at 11:7: `_rate_2s`, scope session; give one of them another `counter`, window or scope'
+    - 'Error 12:7 /tools/a/rules/8 the same counter as at 11:7: `_rate_2s`, scope grant; give one of them another `counter`, window or scope'
 
 - case: catalogue fragments of older pages
   document: |

@@ -1,11 +1,12 @@
 # The revision that release 597c760 gives each policy, as its `tollgate check FILE` prints it. Audit lines name a policy
 # by its revision, so a value here changes only when the document changes or its meaning is corrected.
-# The policies with a window of a minute or less have the revision of their rolling form.
+# The policies with a window of a minute or less have the revision of their rolling form, and the
+# catalogue's have that of limits for each grant.
 # A case is a `file` of config/policies or a `document`; together the documents have every key of the three formats.
 
-- {file: flux_edit_image.yaml, revision: "f744eddbfb181f27"}
-- {file: flux_generate_image.yaml, revision: "aabc3fd79bd3ed68"}
-- {file: generate_image.yaml, revision: "05588f4704c58095"}
+- {file: flux_edit_image.yaml, revision: "a07d5a491dffe080"}
+- {file: flux_generate_image.yaml, revision: "0c15ae1a0fd8276c"}
+- {file: generate_image.yaml, revision: "c569f16bf85be8c0"}
 - {file: img2img.json, revision: "a25991e1062013b1"}
 - {file: inpaint.json, revision: "6b6602d6968bf793"}
 - {file: payments.json, revision: "d85964ac7d81de11"}
@@ -149,7 +150,7 @@
       "*": {rules: [{name: user, conditions: [{path: args.user, op: exists, value: true}]}]}
 
 - case: catalogue, every kind of rule
-  revision: "f32ad4001c71ee0d"
+  revision: "f710b9b8e757fa5a"
   document: |
     default: deny
     tools:
@@ -169,7 +170,7 @@
               - {path: args.currency, op: in, value: [usd, eur]}
 
 - case: catalogue, a fragment without `tools` and with a rate as text
-  revision: "8b93a761c21f7df9"
+  revision: "b8b7f8cf0fc38bf1"
   document: |
     t:
       rules:

@@ -285,7 +285,10 @@ fn who_can_finds_the_way_to_a_tool_that_the_server_does_not_list() {
     let browser = Browser::start(true);
     let keys =
         json!({ "default": "deny", "hide": ["hidden"], "tools": { "call_tool": {}, "found": {} } });
-    let (gate, client) = gateway(&browser.server.entry(), &keys, "");
+    // A pin denies the direct call of such a tool.
+    let mut server = browser.server.entry();
+    server["pin"] = "enforce".into();
+    let (gate, client) = gateway(&server, &keys, "");
     let operator = operator::Operator::today(gate.path("admin/admin.sock"));
     for (name, runs) in [
         ("found", true),

@@ -1,6 +1,6 @@
-//! A written rule holds, for generated policies of all three formats: a further rule never lets more
-//! pass, no way to a tool is milder than the direct one, and a caller gains nothing by reconnecting.
-//! `check --call` and **Try a call** agree.
+//! A written rule holds, for generated policies of all three formats: a further rule never lets
+//! more pass, no way to a tool is milder than the direct one, and a caller gains nothing by
+//! reconnecting. `check --call` and **Try a call** agree.
 //!
 //! `TOLLGATE_RULES_FIRST` and `TOLLGATE_RULES_SEEDS` select other seeds.
 
@@ -340,7 +340,8 @@ fn fate_of(toolbox: &Toolbox, response: &Value) -> Fate {
             arguments.to_string(),
             response.to_string().contains(&card()),
         ),
-        (Some("approval"), []) => Fate::Waits,
+        // A grant has room for only twenty open approvals.
+        (Some("approval" | "overloaded"), []) => Fate::Waits,
         (Some("rule" | "limit" | "hidden" | "default"), []) => Fate::Denied,
         other => panic!("{other:?}: {response}"),
     }
@@ -453,7 +454,7 @@ fn a_caller_gains_nothing_by_reconnecting() {
     });
     let gate = start(&toolbox, &cases);
     let mut limited = 0;
-    for [steady, restless] in cases.as_chunks().0 {
+    for [steady, restless] in cases.as_chunks::<2>().0 {
         let Case {
             seed,
             policy,

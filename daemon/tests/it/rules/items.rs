@@ -181,10 +181,10 @@ fn a_page_follows_its_tool_unless_an_entry_matches_it() {
     let denied = json!({ "deny_if": [{ "conditions": [] }] });
     let uris = json!({ "ui://echo/*": denied, "ui://hidden/*": {} });
     for (resources, passing) in [
-        (json!({ "default": "deny" }), &["echo"][..]),
-        (json!({ "default": "allow" }), &["echo", "nobody"]),
-        (Value::Null, &["echo", "nobody"]),
-        (json!({ "default": "deny", "uris": uris }), &["hidden"]),
+        (json!({ "default": "deny" }), vec!["echo"]),
+        (json!({ "default": "allow" }), vec!["echo", "nobody"]),
+        (Value::Null, vec!["echo", "nobody"]),
+        (json!({ "default": "deny", "uris": uris }), vec!["hidden"]),
     ] {
         let mut rules = json!({ "hide": ["hidden"], "tools": { "denied": denied } });
         if !resources.is_null() {

@@ -126,9 +126,9 @@ fn default_deny_holds_through_each_shape() {
         denied(&tools, "wipe", only(&tools, &json!({}))),
         names(&tools)
     );
-    // These two surely call the tool that they name, so that one needs an entry in any case.
+    // This one surely calls the tool that it names, so that tool needs an entry in any case.
     let unchecked = only(&tools, &json!({ "unchecked_calls": "allow" }));
-    assert_eq!(denied(&tools, "wipe", unchecked), ["invoke", "call_tool"]);
+    assert_eq!(denied(&tools, "wipe", unchecked), ["call_tool"]);
 }
 
 #[test]

@@ -320,3 +320,33 @@ fn a_rule_that_can_never_apply_stops_no_server_and_is_named() {
     let check = laptop.run_in("home/shop", &format!("check {policy}"));
     assert_has(check.unwrap_err(), &["error: `inp.*`"]);
 }
+
+/// Releases up to bc6481a4 accepted such rules.
+#[test]
+fn a_rule_that_guards_less_than_it_says_stops_no_server_and_is_named() {
+    let laptop = Laptop::protected();
+    let policy = laptop.policy("home/shop");
+    laptop.write(
+        &policy,
+        "version: \"1\"\ndefault: deny\nhide: ['ech?']\ntools:\n  echo: {}\n  list_customers: {}\n  '*': { marks: [seen] }\n",
+    );
+    let mut wrap = laptop.start("home/shop").initialized();
+    for (tool, expected) in [
+        ("echo", Some("hidden")),
+        ("list_customers", None),
+        ("inpaint", Some("default")),
+    ] {
+        assert_eq!(code(&wrap.call(tool, &json!({}))), expected, "{tool}");
+    }
+    let status = laptop.run_in("home/shop", "status").unwrap();
+    assert_has(
+        status,
+        &[
+            "line 3",
+            "denies what this rule may cover",
+            "line 7",
+            "all_tools: ",
+            "allows none",
+        ],
+    );
+}

@@ -301,6 +301,12 @@ fn with_remarks(policy: &ir::Policy, diagnostics: Diagnostics) -> Vec<Problem> {
     policy
         .parts()
         .for_each(|part| remarks::add(part, &mut remarks));
+    // These would advise an exception from an entry that has to go.
+    let lifts_default = |problem: &Problem| problem.kind == ProblemKind::LiftedDefault;
+    if problems.iter().any(lifts_default) {
+        let is_advice = |remark: &Problem| remark.kind == ProblemKind::OverruledEntry;
+        remarks.problems.retain(|remark| !is_advice(remark));
+    }
     problems.extend(
         remarks
             .problems
@@ -310,7 +316,8 @@ fn with_remarks(policy: &ir::Policy, diagnostics: Diagnostics) -> Vec<Problem> {
     problems
 }
 
-/// In document order, with at most [`PROBLEMS_MAX`] errors. A value with a pasted character or a slip is reported once.
+/// In document order, with at most [`PROBLEMS_MAX`] errors. A value with a pasted character or a
+/// slip is reported once.
 fn settled(mut problems: Vec<Problem>) -> Vec<Problem> {
     problems.sort_by_key(|problem| (problem.at, problem.severity));
     problems.dedup_by(|next, first| {

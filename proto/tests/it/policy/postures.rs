@@ -80,7 +80,10 @@ fn documents(chance: &mut Chance) -> (Value, Value) {
                 json!({ "approve": [{}] }),
                 json!({ "deny_if": [{ "conditions": [] }] }),
             ];
-            plain["tools"][name] = rules[chance.between(0, 2) as usize].clone();
+            // Rules under `*` are an error where they would lift the default.
+            let is_bare = name == "*" && plain["default"] == "deny";
+            let last = if is_bare { 0 } else { 2 };
+            plain["tools"][name] = rules[chance.between(0, last) as usize].clone();
             whole["tools"][name] = plain["tools"][name].clone();
         }
         if chance.permille(300) {
@@ -346,14 +349,14 @@ fn a_collection_of_secrets_is_masked_in_any_shape() {
 }
 
 #[test]
-fn a_star_in_a_key_of_a_path_draws_a_warning() {
-    for (path, warnings) in [("args.*", 1), ("args.a[*]", 0), ("args[\"*\"]", 0)] {
+fn a_star_in_a_key_of_a_path_is_an_error() {
+    for (path, errors) in [("args.*", 1), ("args.a[*]", 0), ("args[\"*\"]", 0)] {
         let policy =
             json!({ "version": "1", "default": "allow", "all_tools": { "audit_args": [path] } });
-        let remarks = policy::load(&policy.to_string()).unwrap().remarks;
+        let problems = policy::load(&policy.to_string()).err();
         assert_eq!(
-            format!("{remarks:?}").matches("no wildcard").count(),
-            warnings
+            format!("{problems:?}").matches("no wildcard").count(),
+            errors
         );
     }
 }

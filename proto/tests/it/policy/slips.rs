@@ -1,6 +1,6 @@
 //! A slip in a rule over results, resources or callers is an error or a remark, and never guards nothing in silence.
 
-use super::calls::tried;
+use super::calls::{SITE, tried};
 use proto::policy::{
     self, TargetKind,
     dialect::{load_kept, load_stored},
@@ -229,7 +229,7 @@ fn a_name_that_matches_nothing_is_an_error_and_denies_what_it_stands_for_once_it
         let document = format!("version: '1'\ndefault: allow\n{keys}");
         assert!(refusal(&document).contains(line), "{}", refusal(&document));
         let stored = load_stored(&document).unwrap().policy;
-        let policy = policy::compile(&stored, report::NOWHERE).unwrap();
+        let policy = policy::compile(&stored, SITE).unwrap();
         let section = policy.section(kind).unwrap();
         let passes = |name| section.lists(name) && section.closure(name).is_none();
         assert!(!passes(meant) && passes("db://other"), "{keys}");
