@@ -34,8 +34,14 @@ pub fn warnings(view: &View, tools: &ToolNames, catalog: &Catalog) -> Vec<String
             .collect();
         let known = known?.into_iter().flatten().map(String::as_str).collect();
         let policy = &uses.first()?.1.policy;
-        let problems = policy.unmatched(&known).into_iter();
-        Some(problems.map(|problem| {
+        let problems = policy.unmatched(&known);
+        let mut servers = uses.iter().map(|((_, server), _)| server);
+        if problems.is_empty()
+            || servers.any(|server| catalog.may_hide_tools(server, &tools[server]))
+        {
+            return None;
+        }
+        Some(problems.into_iter().map(|problem| {
             format!(
                 "policy {}, line {}: {}",
                 policy.name, problem.at.line, problem.message

@@ -238,6 +238,21 @@ fn check_warns_of_no_rule_that_follows_the_call() {
 }
 
 #[test]
+fn status_does_not_take_the_entry_of_a_tool_behind_a_search_for_a_mistake() {
+    let tools = json!({ "tools": { "found": { "risk": "low" } } });
+    let (browser, plain) = (Browser::start(true), upstream());
+    for (server, is_warned) in [
+        (browser.server.entry(), false),
+        (json!({ "url": plain.url() }), true),
+    ] {
+        let (gate, client) = gateway(&server, &tools, "");
+        assert_eq!(client.modern("tools/list", json!({})).status, 200);
+        let status = told(&ask(&gate, &["status"]));
+        assert_eq!(status.contains("`found`"), is_warned, "{status}");
+    }
+}
+
+#[test]
 fn the_dashboard_of_protect_frees_one_named_tool_at_a_time() {
     let browser = Browser::start(false);
     let entry = json!({ "type": "http", "url": browser.server.entry()["url"] });

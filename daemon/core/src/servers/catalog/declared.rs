@@ -72,6 +72,14 @@ impl Catalog {
         common.or_else(|| self.newest_declared(server, is_of_account))
     }
 
+    /// Whether one of these tools of a server calls others, which the server need not list.
+    pub fn may_hide_tools(&self, server: &ServerName, listed: &BTreeSet<String>) -> bool {
+        self.tools(server).is_some_and(|tools| {
+            let mut definitions = listed.iter().filter_map(|name| tools.get(name));
+            definitions.any(|tool| tool.guess().calls_others())
+        })
+    }
+
     /// The tools that a server has listed to this reader's account.
     pub fn tools_for(&self, server: &ServerName, reader: ListReader<'_>) -> Option<Arc<Tools>> {
         self.declared_to(server, || key_of(reader))

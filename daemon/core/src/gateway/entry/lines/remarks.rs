@@ -56,7 +56,14 @@ impl LineFront {
         }
         let caller = &self.caller.caller;
         let binding = caller.grant.servers.get(&caller.server);
-        let names = self.worker.shared.catalog.names();
+        let catalog = &self.worker.shared.catalog;
+        let names = catalog.names();
+        if names
+            .iter()
+            .any(|(server, listed)| catalog.may_hide_tools(server, listed))
+        {
+            return;
+        }
         if let Some(policy) = binding.and_then(|binding| binding.policy.as_ref()) {
             let names = names.values().flatten().map(String::as_str);
             let problems = policy.unmatched(&names.collect());
