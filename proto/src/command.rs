@@ -43,7 +43,8 @@ pub use crate::id::NodeId;
 /// 11. The ledger ignores an early release of a rolling allowance, and quarantines a session that
 ///     has spent more than it had. Of a rolling limit, a closed session's rest is credited, a
 ///     running one's is never lost, and an unheard allowance covers the rest of the one before.
-///     A pending removal can be cancelled: [`Member::CancelRemoval`].
+///     A pending removal can be cancelled: [`Member::CancelRemoval`]. A counter may be leased
+///     under a variant of its limit, and may take over what another counter has spent.
 pub const RULES_VERSION: u32 = 11;
 /// Most commands in one batch.
 pub const COMMANDS_MAX: usize = 1_024;

@@ -661,6 +661,11 @@ fn commands_of_rules_9() -> Vec<Command> {
     }]
 }
 
+fn commands_of_rules_11() -> Vec<Command> {
+    let nodes = vec![NodeId(9)];
+    vec![Command::Member(Member::CancelRemoval { nodes })]
+}
+
 fn exchanges_of_rules_9() -> Vec<(Request, Response)> {
     let request = Request::Refund {
         session: SESSION,
@@ -716,6 +721,20 @@ fn records_of_rules_8() -> Vec<Record> {
     ledger.lease_batch(session, &batch).expect("a lease");
     batch.orders.clear();
     ledger.lease_batch(session, &batch).expect("a report");
+    ledger.freeze().records().collect()
+}
+
+/// The same snapshot with an allowance of the next window, which is unheard.
+fn records_of_rules_11() -> Vec<Record> {
+    let mut ledger = Ledger::load(Bounds::default(), records_of_rules_8()).expect("a state");
+    let window = Window::Rolling(60_000);
+    let next = proto::limit::ledger::LimitWindow {
+        identity: IDENTITY,
+        window: window.id(AT.now_ms) + 1,
+    };
+    ledger.advance(window.bounds_ms(next.window).0 - 1);
+    let session = ledger.session_of(NodeId(1)).expect("it is live");
+    assert_eq!(ledger.allow(session, &[next]), Ok(vec![112]));
     ledger.freeze().records().collect()
 }
 
@@ -825,6 +844,7 @@ pub(super) fn samples() -> Vec<(String, Vec<u8>)> {
         ("batch of rules 6", 6, commands_of_rules_6()),
         ("batch of rules 7", 7, commands_of_rules_7()),
         ("batch of rules 9", 9, commands_of_rules_9()),
+        ("batch of rules 11", 11, commands_of_rules_11()),
     ] {
         let batch = Batch {
             now_ms: AT.now_ms,
@@ -836,6 +856,8 @@ pub(super) fn samples() -> Vec<(String, Vec<u8>)> {
     }
     let records = bincode::serde::encode_to_vec(records_of_rules_8(), CONFIG);
     all.push(("records of rules 8".to_owned(), records.expect("encoded")));
+    let records = bincode::serde::encode_to_vec(records_of_rules_11(), CONFIG);
+    all.push(("records of rules 11".to_owned(), records.expect("encoded")));
     all
 }
 
@@ -880,7 +902,8 @@ fn what_version_1_wrote_is_read() {
                 5 => batch.commands == commands_of_rules_5(),
                 6 => batch.commands == commands_of_rules_6(),
                 7 => batch.commands == commands_of_rules_7(),
-                _ => batch.commands == commands_of_rules_9(),
+                9 => batch.commands == commands_of_rules_9(),
+                _ => batch.commands == commands_of_rules_11(),
             }),
         };
         assert!(read, "{name}");
