@@ -135,7 +135,7 @@ impl Policy {
                 text::quoted(tool)
             );
             let listing = keys.first().map_or_else(String::new, |key| {
-                format!("list the allowed values of its argument {} under `require`, or ", text::quoted(key))
+                format!("list the allowed values of its argument {} under `require` with `op: in`, or ", text::quoted(key))
             });
             let remedy = format!("To allow `{tool}`, {listing}add `unchecked_calls: allow` to its entry");
             Some(Denial {

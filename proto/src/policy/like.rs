@@ -1,5 +1,9 @@
 //! The patterns of `like` and `not_like`. A pattern's form says what it describes: an address, a URL, or any text.
 
+mod site;
+
+pub(super) use site::SitePattern;
+
 use super::uri;
 use crate::names::Glob;
 
@@ -24,7 +28,7 @@ enum Form {
     Address(Glob),
     /// As written, and reduced.
     Url(Glob, Glob),
-    Text(Glob),
+    Text(Glob, Option<SitePattern>),
 }
 
 impl LikePattern {
@@ -55,7 +59,7 @@ impl LikePattern {
             domain.and_then(uri::overreach).map_or(Ok(()), Err)?;
             Form::Address(Glob::new(&written.to_ascii_lowercase()))
         } else {
-            Form::Text(Glob::new(written))
+            Form::Text(Glob::new(written), SitePattern::of(written))
         };
         Ok(Self {
             written: written.to_owned(),
@@ -67,16 +71,12 @@ impl LikePattern {
         &self.written
     }
 
-    /// The domain that a pattern for text names behind a star, as `*.example.com` does. A URL of
-    /// any host may have that name in its path, and one of this host need not end with it. Only for
-    /// what `is_url` does an unusual ending show a domain.
-    pub(super) fn unbounded_host(&self, lets_pass: bool, is_url: bool) -> Option<&str> {
-        let first = self.written.split('/').next()?;
-        let host = first.strip_prefix('*')?.trim_matches(['*', '.']);
-        let is_domain = host.contains('.') && (is_url || has_usual_ending(host));
-        // Where it stops calls, an open end makes it stop too many, and none too few.
-        let guards_less = lets_pass || !self.written.ends_with('*');
-        (matches!(self.form, Form::Text(_)) && is_domain && guards_less).then_some(host)
+    /// The site that a pattern for text names.
+    pub(super) fn site(&self) -> Option<&SitePattern> {
+        match &self.form {
+            Form::Text(_, site) => site.as_ref(),
+            Form::Address(_) | Form::Url(..) => None,
+        }
     }
 
     /// Why it probably does not cover what its author means. `lets_pass`: a call with a text like
@@ -91,16 +91,16 @@ impl LikePattern {
             && !self.written.contains('/')
             && has_usual_ending(&self.written);
         match self.form {
-            Form::Text(_) if lets_pass && has_open_host() => Some(
+            Form::Text(..) if lets_pass && has_open_host() => Some(
                 "this is matched as text, so a URL of any host is like it if it has this name in its path or query: \
                  write the scheme, as in https://*.example.com/*",
             ),
-            Form::Text(_) if is_open_ending => Some(
+            Form::Text(..) if is_open_ending => Some(
                 "any text that ends so is like this, also a URL of another host: write *@example.com for addresses, \
                  and https://*.example.com/* for URLs",
             ),
             Form::Url(..) if !lets_pass && uri::is_bare_site(&self.written) => Some(uri::BARE_SITE),
-            Form::Text(_) | Form::Url(..) | Form::Address(_) => None,
+            Form::Text(..) | Form::Url(..) | Form::Address(_) => None,
         }
     }
 
@@ -128,12 +128,18 @@ impl LikePattern {
                     (true, false) | (false, true) => Likeness::Ambiguous,
                 }
             }
-            Form::Text(_)
+            Form::Text(..)
                 if text.trim() != text || text.split(['/', '\\']).any(|name| name == "..") =>
             {
                 Likeness::Ambiguous
             }
-            Form::Text(glob) => verdict(glob.matches(text)),
+            Form::Text(glob, site) => {
+                let is_like = glob.matches(text);
+                if site.iter().any(|site| site.contradicts(text, is_like)) {
+                    return Likeness::Ambiguous;
+                }
+                verdict(is_like)
+            }
         }
     }
 }
@@ -152,7 +158,7 @@ pub(super) fn ambiguity(patterns: &[LikePattern], text: &str) -> Option<&'static
     })
 }
 
-fn has_usual_ending(domain: &str) -> bool {
+pub(super) fn has_usual_ending(domain: &str) -> bool {
     [".com", ".org", ".net", ".io", ".dev"]
         .iter()
         .any(|ending| domain.ends_with(ending))

@@ -192,7 +192,7 @@ mod tests {
                 both(
                     "require",
                     "op: exists, value: true",
-                    "op: like, value: '*.example.com/*'",
+                    "op: like, value: '*.example.corp/*'",
                 ),
                 "write the scheme",
             ),

@@ -9,6 +9,7 @@ use crate::{
             Check, Condition, Dialect, Policy, SourceLocation, Subject, TargetKind, Test, Tool,
             Unlisted,
         },
+        like::{SitePattern, has_usual_ending},
         path::{Path, Segment},
         uri,
     },
@@ -17,6 +18,13 @@ use serde_json::Value;
 
 /// Longest text of an entry's rules that a message repeats, bytes.
 const RULES_BYTES_MAX: usize = 400;
+/// Parts of the names of arguments that have a URL.
+const URL_WORDS: [&str; 5] = ["url", "link", "href", "endpoint", "webhook"];
+/// Parts of the names of arguments that have the name of a host or a file, for which a pattern for
+/// text is right. If a call gives a URL there after all, [`SitePattern`] judges it.
+const NAME_WORDS: [&str; 10] = [
+    "host", "domain", "server", "fqdn", "zone", "sni", "name", "path", "file", "repo",
+];
 
 /// `document` is what `policy` was read from.
 pub(super) fn add(policy: &Policy, document: &Node, diagnostics: &mut Diagnostics) {
@@ -109,7 +117,7 @@ pub(super) enum MeantName {
 
 impl MeantName {
     pub(super) fn of(name: &str) -> Option<Self> {
-        if name.contains("://") {
+        if name.contains(":/") || name.starts_with("urn:") {
             return Some(Self::Resource(uri::template_as_glob(name)));
         }
         let mut pattern = name.replace('?', "*");
@@ -166,7 +174,7 @@ pub(super) fn of_path(path: &Path) -> Option<String> {
         Segment::Key(key) if text.contains(&format!(".{key}")) => Some(key),
         Segment::Key(_) | Segment::Each => None,
     });
-    let is_separator = |c: char| c.is_whitespace() || ",;|".contains(c);
+    let is_separator = |c: char| c.is_whitespace() || ",;|&?+/".contains(c);
     keys.find_map(|key| {
         let literal = format!("write `[{}]` in the path if that key is meant", Value::from(&**key));
         if key.contains('*') {
@@ -179,7 +187,7 @@ pub(super) fn of_path(path: &Path) -> Option<String> {
             ));
         }
         let ends_path = key.rsplit_once(is_separator).is_some_and(|(_, next)| next == "args");
-        (ends_path || key.contains(',') || key.trim() != key).then(|| {
+        (ends_path || key.contains([',', ';', '|', '&', '?']) || key.trim() != key).then(|| {
             let first = text.split(is_separator).next().unwrap_or_default();
             format!(
                 "this is read as one path, which leads to no argument: write `{first}`, and give any other path a rule of its own; {literal}"
@@ -204,17 +212,92 @@ fn host_as_text(condition: &Condition, is_required: bool) -> Option<String> {
             Segment::Each => None,
         })?;
     let says = |words: &[&str]| words.iter().any(|word| key.contains(word));
-    let is_url = says(&["url", "link", "href"]) || key.starts_with("uri") || key.ends_with("uri");
-    // Such an argument has the name of a host alone, for which the pattern is right.
-    if !is_url && says(&["host", "domain"]) {
+    let is_url = says(&URL_WORDS) || key.starts_with("uri") || key.ends_with("uri");
+    if !is_url && says(&NAME_WORDS) {
         return None;
     }
     let lets_pass = matches!(condition.test, Test::Like(_)) == is_required;
-    let (pattern, host) = patterns
-        .iter()
-        .find_map(|pattern| Some((pattern, pattern.unbounded_host(lets_pass, is_url)?)))?;
-    Some(format!(
-        "`{}` is matched as text, and not with the host of a URL: write `https://*.{host}/*` for URLs, or `*@{host}` for addresses",
-        pattern.as_str()
-    ))
+    patterns.iter().find_map(|pattern| {
+        let (written, site) = (pattern.as_str(), pattern.site()?);
+        let is_site = is_url || site.has_subdomains() && has_usual_ending(site.domain());
+        // Where it stops calls, two open ends make it stop too many, and none too few.
+        let guards_less = lets_pass || !site.has_subdomains() || !written.ends_with('*');
+        (is_site && guards_less).then(|| {
+            format!(
+                "`{written}` is matched as text, and not with the host of a URL: write `{}` for URLs, \
+                 `*@{}` for addresses, or an `op: regex` for names of hosts",
+                url_patterns(site, lets_pass),
+                site.domain()
+            )
+        })
+    })
+}
+
+/// The patterns for the URLs of a site. A rule that stops calls needs every scheme and every port.
+fn url_patterns(site: &SitePattern, lets_pass: bool) -> String {
+    let domain = site.domain();
+    match (lets_pass, site.has_subdomains()) {
+        (true, true) => format!("https://*.{domain}/*"),
+        (true, false) => format!("https://{domain}/*"),
+        (false, true) => format!(
+            r#"["*://{domain}/*", "*://{domain}:*", "*://*.{domain}/*", "*://*.{domain}:*"]"#
+        ),
+        (false, false) => format!(r#"["*://{domain}/*", "*://{domain}:*"]"#),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::policy::load;
+
+    fn errors(list: &str, path: &str, pattern: &str) -> String {
+        let condition = format!("{{path: '{path}', op: like, value: {pattern}}}");
+        let rule = format!("{list}: [{{conditions: [{condition}]}}]");
+        let loaded = load(&format!(
+            "version: '1'\ndefault: allow\nall_tools: {{{rule}}}"
+        ));
+        let problems = loaded.err().unwrap_or_default();
+        problems.iter().map(|problem| &*problem.message).collect()
+    }
+
+    #[test]
+    fn the_pattern_of_a_host_is_an_error_where_the_argument_may_be_a_url() {
+        for (list, path, pattern, line) in [
+            ("require", "args.endpoint", "'*.a.de'", "https://*.a.de/*"),
+            (
+                "require",
+                "args.url",
+                "'http*.a.com/*'",
+                "https://*.a.com/*",
+            ),
+            ("require", "args.url", "'a.com*'", "https://a.com/*"),
+            ("require", "args.to", "'*.A.COM:443'", "https://*.a.com/*"),
+            (
+                "deny_if",
+                "args.url",
+                "'*a.com'",
+                r#"["*://a.com/*", "*://a.com:*", "*://*.a.com/*", "*://*.a.com:*"]"#,
+            ),
+        ] {
+            let said = errors(list, path, pattern);
+            assert!(said.contains(&format!("write `{line}`")), "{said}");
+            assert_eq!(errors(list, path, line), "");
+        }
+        for (path, pattern) in [
+            ("args.server", "'*.a.com'"),
+            ("args.path", "'*.env.dev'"),
+            ("args.symlink", "'*.d.ts'"),
+            ("args.url", "'*.tar.gz'"),
+        ] {
+            assert_eq!(errors("require", path, pattern), "");
+        }
+    }
+
+    #[test]
+    fn paths_that_are_joined_by_any_sign_are_an_error() {
+        for path in ["args.to|cc", "args.a&&args.b", "args.a;b", "args.a+args.b"] {
+            assert!(errors("deny_if", path, "a").contains("one path"), "{path}");
+        }
+        assert_eq!(errors("deny_if", "args.extra_args.b", "a"), "");
+    }
 }

@@ -75,12 +75,8 @@ fn refusal(document: &str) -> String {
 }
 
 fn passes_when_stored(document: &str, tool: &str) -> bool {
-    let report = tried(
-        &load_stored(document).unwrap(),
-        tool,
-        r#"{"url":"a","to":"b"}"#,
-    )
-    .unwrap();
+    let loaded = load_stored(document).expect("a stored policy opens");
+    let report = tried(&loaded, tool, r#"{"url":"a","to":"b"}"#).expect("the call can be tried");
     report.to_text("p").contains("admitted")
 }
 
@@ -144,15 +140,15 @@ fn a_slip_in_a_rule_is_an_error_and_denies_its_tool_once_it_is_stored() {
         (condition("args.a|args.b", "eq", "x"), "`args.a`"),
         (
             condition("args.target", "like", "*.example.com"),
-            "`https://*.example.com/*`",
+            "://*.example.com/*",
         ),
         (
             condition("args.url", "like", "*.example.de"),
-            "`https://*.example.de/*`",
+            "://*.example.de/*",
         ),
         (
             condition("args.url", "not_like", "*example.com"),
-            "`https://*.example.com/*`",
+            "://*.example.com/*",
         ),
     ] {
         let documents = [
