@@ -189,6 +189,22 @@ impl Handle {
         Ok(session)
     }
 
+    /// Whether the cluster is known to apply this version of the rules, or a later one.
+    pub fn has_rules(&self, version: u32) -> bool {
+        self.shared.rules_version.load(Ordering::Acquire) >= version
+    }
+
+    /// Asks the leader until that is so. It may take as long as an upgrade.
+    pub async fn wait_for_rules(&self, version: u32) {
+        const PAUSE: Duration = Duration::from_millis(200);
+        while !self.has_rules(version) {
+            let status = self.status().await;
+            if !status.is_ok_and(|status| status.rules_version >= version) {
+                tokio::time::sleep(PAUSE).await;
+            }
+        }
+    }
+
     /// Requests quota under a session. Dropping the future loses nothing: the next response includes what was granted.
     pub async fn lease(
         &self,

@@ -1,5 +1,6 @@
 //! Clusters of two versions: nodes are replaced one after the other while calls go on, by the new version and back.
 
+mod exceptions;
 mod mixed;
 mod paced;
 mod sessions;

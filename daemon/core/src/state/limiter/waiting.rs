@@ -13,7 +13,7 @@ use proto::{
         bucket::Ticket,
         identity::counter_key,
         lease::{QuotaDenial, Wait, WaitingCall},
-        ledger::Group,
+        ledger::{CHECKED_RULES, Group},
     },
     time::Now,
 };
@@ -48,6 +48,11 @@ pub(super) async fn wait_for_quota(
         now = (shared.clock)();
     }
     let latest = since + shared.patience();
+    if !is_leasable(shared, charge) {
+        let switched = timeout_at(latest, shared.handle.wait_for_rules(CHECKED_RULES)).await;
+        switched.map_err(|_| ChargeError::UNREACHABLE)?;
+        now = (shared.clock)();
+    }
     let mut waiting = match begin(shared, counter, rate, charge, (latest, now)) {
         Ok(ticket) => {
             if has_waited {
@@ -71,6 +76,12 @@ pub(super) async fn wait_for_quota(
     }
 }
 
+/// A ledger of earlier rules would lease a variant of a limit without moving what was spent before
+/// into its counter, and that could then be spent again.
+fn is_leasable(shared: &LimiterState, charge: &Charge<'_>) -> bool {
+    charge.limit.variant.is_none() || shared.handle.has_rules(CHECKED_RULES)
+}
+
 /// Begins a wait and leaves it at once. The holder keeps such a lease for the call's next try.
 pub(super) fn request_ahead(shared: &Arc<LimiterState>, charge: &Charge<'_>, now: Now) {
     let limit = charge.limit;
@@ -85,7 +96,8 @@ pub(super) fn request_ahead(shared: &Arc<LimiterState>, charge: &Charge<'_>, now
         return;
     }
     let latest = clock::tokio_instant() + shared.patience();
-    if let Ok(counter) = shared.counter(charge, now)
+    if is_leasable(shared, charge)
+        && let Ok(counter) = shared.counter(charge, now)
         && let Some(rate) = counter.as_rate()
         && (rate.bucket.remaining() < charge.amount
             || rate.bucket.span().deadline_ns <= now.boot_ns)

@@ -11,7 +11,7 @@ use crate::{
             denied::{Refused, RememberedDenial},
             units, until_ns,
         },
-        ledger::{Breakdown, Group, LeaseStatus, NodeSession, Refusal},
+        ledger::{Breakdown, LeaseStatus, NodeSession, Refusal},
     },
     rng,
     time::Now,
@@ -324,17 +324,7 @@ impl Holder {
 
     /// The ledger refused the request itself.
     fn request_rejected(&mut self, refusal: Refusal, now: Now) {
-        let is_variant = self
-            .subject
-            .group
-            .is_some_and(|own| own.keys_max == Group::TAKEN_OVER);
         let denial = match refusal {
-            // The ledger's rules know no variants yet. They are raised a moment after the last
-            // voter's upgrade, and calls wait for that.
-            Refusal::Conflict if is_variant => {
-                self.back_off(now);
-                return;
-            }
             Refusal::KeysFull { end_ms } => QuotaDenial::Keys { end_ms },
             Refusal::CountersFull | Refusal::LimitsFull | Refusal::NodesFull => QuotaDenial::Full,
             // A new session is being opened: calls wait for it.
