@@ -60,9 +60,9 @@ pub(crate) fn searched(
     found: Vec<String>,
     prepare: fn(&str) -> Option<Credential>,
 ) -> Vec<Credential> {
-    // A server may repeat a password in groups without its spaces, or as a form encodes it.
-    let regrouped = |value: &String| ["", "+"].map(|gap| value.replace(char::is_whitespace, gap));
-    let regrouped: Vec<_> = found.iter().flat_map(regrouped).collect();
+    // A server may repeat a password in groups without its spaces.
+    let regrouped = |value: &String| value.replace(char::is_whitespace, "");
+    let regrouped: Vec<_> = found.iter().map(regrouped).collect();
     let spelled = with_values(&[], [found, regrouped].concat());
     spelled.iter().filter_map(|value| prepare(value)).collect()
 }
@@ -169,6 +169,19 @@ pub(super) fn random_parts(secret: &str) -> impl Iterator<Item = String> {
     parts.filter(|part| is_random(part)).map(str::to_owned)
 }
 
+/// The parts of a declared secret that a server may repeat without the rest: the password of a URL
+/// or of `Basic`, the secret members of a document, and the keys in a URL's path and query.
+pub(super) fn inner_secrets(name: &str, secret: &str) -> Vec<String> {
+    let mut parts = inline_secrets::values_in(&[secret]);
+    parts.extend(named_parts(&name.to_ascii_uppercase(), secret));
+    if let Some((_, rest)) = secret.split_once("://") {
+        let behind_host = rest.split(['/', '?', '&', '=']).skip(1);
+        let keys = behind_host.filter(|part| is_random(part));
+        parts.extend(keys.map(str::to_owned));
+    }
+    parts
+}
+
 /// A name as a message may quote it. People also type a secret where the name of its variable belongs.
 pub(super) fn quotable_name(name: &str) -> &str {
     let has = |test: fn(&u8) -> bool| name.as_bytes().iter().any(test);
@@ -206,12 +219,15 @@ fn spellings(secret: String) -> BTreeSet<String> {
         }))
     };
     let mut all = BTreeSet::new();
-    // Nobody puts a key file or a JSON document into a URL.
-    if !secret.contains(char::is_control) && !secret.starts_with('{') {
+    // Nobody puts a key file into a URL.
+    if !secret.contains(char::is_control) {
         // A password may have a `%` of its own, so the undecoded one is encoded too.
         for plain in [&secret, &decoded] {
             for kept in KEPT {
-                all.extend([false, true].map(|is_lower| encode(plain, kept, is_lower)));
+                let encoded = [false, true].map(|is_lower| encode(plain, kept, is_lower));
+                // A form has a plus sign for a space.
+                all.extend(encoded.iter().map(|text| text.replace("%20", "+")));
+                all.extend(encoded);
             }
         }
     }
@@ -337,7 +353,7 @@ mod tests {
         ];
         assert_eq!(
             *of_variables(variables.into_iter()),
-            [random, "correct horse", "correct%20horse"].map(Box::from)
+            [random, "correct horse", "correct%20horse", "correct+horse"].map(Box::from)
         );
     }
 

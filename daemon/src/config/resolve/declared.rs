@@ -54,6 +54,11 @@ impl Referenced {
         let token = token.map(|(_, token)| token.trim());
         token.into_iter().chain([whole]).map(str::to_owned)
     }
+
+    fn inner_secrets(&self) -> Vec<String> {
+        let setting = self.setting.as_deref().unwrap_or_default();
+        given_secrets::inner_secrets(setting, self.value.trim())
+    }
 }
 
 pub(super) fn is_scheme(word: &str) -> bool {
@@ -124,15 +129,16 @@ impl Resolver<'_> {
         let named: Vec<_> = exceptions.filter_map(|own| own.field.as_ref()).collect();
         let is_named = |name: &String| named.iter().any(|own| own.eq_ignore_ascii_case(name));
 
-        let (mut kept, mut lifted) = (Vec::new(), Vec::new());
+        let (mut kept, mut inner, mut lifted) = (Vec::new(), Vec::new(), Vec::new());
         let mut declared_names = BTreeSet::new();
         for (name, secret) in names(&declared).into_iter().zip(&declared) {
             if is_named(&name) || secret.setting.as_ref().is_some_and(is_named) {
-                lifted.extend(secret.forms());
+                lifted.extend(secret.forms().chain(secret.inner_secrets()));
                 lifted.extend(given_secrets::random_parts(&secret.value));
                 continue;
             }
             kept.extend(secret.forms());
+            inner.extend(secret.inner_secrets());
             let is_long = Credential::declared(secret.value.trim()).is_some();
             if is_long && !baseline.unmasks(server, &name) {
                 declared_names.insert(name);
@@ -156,7 +162,11 @@ impl Resolver<'_> {
         certain.retain(|guess| !is_lifted(guess));
         let mut hidden = given_secrets::searched(certain, Credential::new);
         if !declared_names.is_empty() {
-            let declared = given_secrets::searched(kept.clone(), Credential::declared);
+            let mut declared = given_secrets::searched(kept.clone(), Credential::declared);
+            // Nobody has declared a part, so one that is an ordinary word stays readable.
+            let mut parts = given_secrets::searched(inner.clone(), Credential::new);
+            parts.retain(|part| !declared.contains(part));
+            declared.extend(parts);
             hidden.retain(|guess| !declared.contains(guess));
             hidden.extend(declared);
         }
@@ -164,7 +174,8 @@ impl Resolver<'_> {
         let parts = kept
             .iter()
             .flat_map(|value| given_secrets::random_parts(value));
-        let parts: Vec<_> = parts.collect();
+        inner.retain(|part| Credential::new(part).is_some());
+        let parts: Vec<_> = parts.chain(inner).collect();
         ServerRules {
             credentials: given_secrets::with_values(&guessed, [kept, parts].concat()),
             hidden_credentials: hidden.into(),

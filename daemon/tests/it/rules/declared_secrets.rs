@@ -256,3 +256,34 @@ fn wrap_hides_what_a_header_reads_from_a_file() {
     let echoed = text(&client.call("echo", &json!({ "message": VALUES[1] })));
     assert!(echoed.starts_with(MASKED), "{echoed}");
 }
+
+#[test]
+fn the_keys_inside_a_declared_value_and_its_encoded_forms_are_hidden() {
+    let (dir, remote, grant) = (tempfile::tempdir().unwrap(), repeating(true), new_token());
+    let declared = |name: &str, value: &str| {
+        fs::write(dir.path().join(name), value).unwrap();
+        json!({ "file": dir.path().join(name) })
+    };
+    let mut server = remote.at("mcp");
+    server["headers"] = json!({
+        "X-Hook": declared("hook", "https://a.test/s/q8Zr3LkT0vXw7NbY2mHc/x?key=Winter2026x"),
+        "X-Base": declared("base", "postgres://app:Harbor2026@db/production?ssl=verify-full"),
+        "X-Test": declared("test", "postgres://postgres:postgres@db/test"),
+        "Authorization": declared("basic", "Basic Ym9iOlNwcmluZzIwMjYh"),
+        "X-Phrase": declared("phrase", "Sommer 2026/a&b!"),
+        "X-Login": declared("login", r#"{"town":"Lima"}"#),
+    });
+    let gate = start(&config(&server, json!({}), &[&grant]));
+    let said = [
+        "q8Zr3LkT0vXw7NbY2mHc",
+        "Winter2026x",
+        "Harbor2026",
+        "Spring2026!",
+        "Sommer+2026%2Fa%26b%21",
+        "%7B%22town%22%3A%22Lima%22%7D",
+        "production",
+        "verify-full",
+        "postgres",
+    ];
+    assert_eq!(readable(&gate, &grant, &said), said[6..]);
+}
