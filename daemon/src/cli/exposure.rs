@@ -28,8 +28,7 @@ fn holders(files: &[PathBuf]) -> HashMap<PathBuf, &Path> {
             continue;
         };
         // A link counts where it stands and where it leads: either could be replaced.
-        let mut above = path.ancestors().skip(1);
-        let beside = above.find_map(|folder| dunce::canonicalize(folder).ok());
+        let beside = path.parent().and_then(resolved);
         for place in [dunce::canonicalize(path).ok(), beside].iter().flatten() {
             for folder in place.ancestors() {
                 holders.entry(folder.to_owned()).or_insert(file.as_path());
@@ -59,7 +58,7 @@ fn warnings(
 }
 
 /// The folder that an argument names, alone or as the value of an option. Servers expand `~` themselves.
-pub(super) fn folder(argument: &Path, dir: Option<&Path>) -> Option<PathBuf> {
+fn folder(argument: &Path, dir: Option<&Path>) -> Option<PathBuf> {
     let option = argument.to_str().filter(|text| text.starts_with('-'));
     let named = option
         .and_then(|text| text.split_once('='))
@@ -70,7 +69,16 @@ pub(super) fn folder(argument: &Path, dir: Option<&Path>) -> Option<PathBuf> {
         Err(_) if named.is_absolute() => named.to_owned(),
         Err(_) => dir?.join(named),
     };
-    dunce::canonicalize(path).ok().filter(|path| path.is_dir())
+    resolved(&path).filter(|path| !path.is_file())
+}
+
+/// The path without links, also if its last folders are yet to be made.
+fn resolved(path: &Path) -> Option<PathBuf> {
+    path.ancestors().find_map(|above| {
+        let mut whole = dunce::canonicalize(above).ok()?;
+        whole.extend(path.strip_prefix(above).ok()?);
+        Some(whole)
+    })
 }
 
 /// The same for every command of a configuration, and all the files that it was read from.

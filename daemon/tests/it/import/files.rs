@@ -196,11 +196,14 @@ fn without_out_a_new_policy_goes_where_no_imported_server_can_write_it() {
         );
         assert!(!project.holds("app", "default"));
 
-        let project = serving("..");
-        let before = project.contents();
-        let (is_done, said) = import(&project, options);
-        assert!(!is_done && said.contains("--out"), "{said}");
-        assert_eq!(project.contents(), before);
+        // The import would make the last two folders.
+        for given in ["..", "~/.config", "../home/.config/tollgate"] {
+            let project = serving(given);
+            let before = project.contents();
+            let (is_done, said) = import(&project, options);
+            assert!(!is_done && said.contains("--out"), "{given}: {said}");
+            assert_eq!(project.contents(), before);
+        }
     }
 }
 
