@@ -55,6 +55,7 @@ pub(super) async fn remove(
             Err(error) => Err(error.into()),
         }
     });
+    let change = Box::pin(change);
     audited(state, caller, "cluster.remove", Some(&target), change).await?;
     Ok(Done {})
 }

@@ -192,7 +192,9 @@ pub fn run(args: ClusterArgs) -> anyhow::Result<ExitCode> {
         } => {
             let named = nodes.join(", ");
             gateway.show(&CancelRemoval { nodes }, |_| {
-                format!("{named}: kept in the cluster\n")
+                format!(
+                    "{named}: kept in the cluster, unless a `cluster remove` is still running\n"
+                )
             })?;
         }
         Command::Remove {

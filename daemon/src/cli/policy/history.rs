@@ -21,7 +21,7 @@ pub const HISTORY_EXAMPLES: &str = "Examples:
   tollgate policy history payments 41 > payments.yaml";
 
 pub const ROLLBACK_EXAMPLES: &str = "\
-The earlier document becomes a new version, so a second rollback undoes the first.
+The earlier document becomes a new version, so the history keeps the one that it replaces.
 If the rollback allows more, the command says so first, and in a terminal asks whether to go on.
 
 Examples:
