@@ -484,7 +484,8 @@ impl QuotaAccounts {
         }
         if standing.granted_total > before.granted {
             let out = book.out();
-            if used_up && !book.was_reset {
+            // A limit that only counts has no `max` that could be used up.
+            if used_up && !book.was_reset && book.max != u64::MAX {
                 return Err((
                     "a window that counts as used up grants nothing",
                     format!("{ask:?}"),

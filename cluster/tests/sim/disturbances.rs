@@ -12,7 +12,7 @@ use super::{
 use cluster::wire::{Operate, Response};
 use proto::command::RULES_VERSION;
 use proto::{
-    command::{NodeId, Role},
+    command::{MemberRefusal, NodeId, Role},
     control::{Change, Kind},
 };
 use std::sync::Arc;
@@ -338,6 +338,10 @@ impl World {
                 let another = others.filter(|h| h.votes && h.id != nodes[0]).nth(1);
                 nodes.extend(another.map(|h| h.id));
             }
+            if self.rng.below(4) == 0 {
+                let delay_ns = self.between(MS, 2 * SECOND);
+                self.later(delay_ns, Event::RemoveAgain);
+            }
             return self.operate(Operate::Remove { nodes });
         }
         let votes = self.rng.below(3) > 0;
@@ -451,6 +455,12 @@ impl World {
                 if self.departs_by_removal(nodes) {
                     self.note(Scene::LeaderRemoved);
                 }
+            }
+            (Operate::Remove { .. }, Some(Response::Member(MemberRefusal::NoMajority))) => {
+                self.note(Scene::RemovalRefused);
+            }
+            (Operate::CancelRemoval { .. }, Some(Response::Done { .. })) => {
+                self.note(Scene::RemovalCancelled);
             }
             (Operate::Remove { nodes }, None | Some(Response::Unknown))
                 if self.departs_by_removal(nodes) =>

@@ -9,19 +9,28 @@ use super::{
     calm::{COUNTS_FROM_RESET, FITTING_IS_ADMITTED, SLOW_LEADER_IS_KEPT},
     check::{ALL_OR_NOTHING, STRAY_IS_NAMED},
     failing::{DOES_NOT_LEAD, MAJORITY_SERVES, NAMED, NO_CIRCLES},
-    fitting::FITS_THE_SPAN,
+    fitting::{FITS_THE_SPAN, FittingPlan},
     idle::NOT_SHOWN,
     marks::NO_MARK_MISSED,
     paced::{BOUNDED_LOSS, ELECTION_DENIES_NOBODY, Incident, LOWERED, NO_VAIN_WAIT, TRUE_DENIAL},
     plan::{Disturbance, Plan},
+    policy::{LimitPlan, Mode},
     seeds::run_with,
     tables::{ONE_ACCOUNT, ONE_EXECUTION, ONE_RENEWAL, REFUSAL_IS_FINAL},
 };
 use proto::faults::Fault;
 
-/// Most seeds that a fault may stay undetected. The rarest, `RefundStaysSpent`, does harm in one of
-/// a few thousand. The search for a fault ends at the first seed that shows it.
+/// Most seeds that a fault may stay undetected. The rarest do harm in one of a few thousand. The
+/// search for a fault ends at the first seed that shows it.
 const SEEDS: u64 = 20_000;
+
+/// The search for a rare fault begins at the seed that showed it last, which saves minutes. After a
+/// change of the simulator or the protocol, it goes on from there like any other.
+const FIRST_SEEDS: [(Fault, u64); 3] = [
+    (Fault::LetGoEarly, 0xac),
+    (Fault::AllowanceOutlivesCounters, 0x58f),
+    (Fault::ReleasedEarly, 0x14ca),
+];
 
 const NOTHING_TWICE: &str = "spent + returned + bucket <= granted";
 const ONLY_RETURNS: &str = "only what was returned is credited";
@@ -208,18 +217,67 @@ const TABLE: [(Fault, &[Disturbance], &str); 70] = [
 fn can_show(plan: &Plan, fault: Fault, invariant: &str) -> bool {
     match invariant {
         _ if fault == Fault::ResetForgetsHeld => plan.incident == Some(Incident::Reset),
-        _ if fault == Fault::ReleasedEarly => plan.is_stormy() && has_mixed_windows(plan),
+        _ if fault == Fault::ReleasedEarly => {
+            plan.disturbances == [Disturbance::Redefine] && has_mixed_windows(plan)
+        }
         ELECTION_DENIES_NOBODY | TRUE_DENIAL | NO_VAIN_WAIT => {
             plan.incident == Some(Incident::LeaderKilled)
         }
-        IN_SPAN => plan.limits.iter().any(|limit| limit.is_rolling),
-        FITS_THE_SPAN => plan.fitting.is_some(),
+        _ if fault == Fault::ClosedRestKept => {
+            plan.fitting == Some(FittingPlan::WithRestarts) && plan.clients < 5
+        }
+        FITS_THE_SPAN => plan.fitting.is_some() && plan.clients < 5,
+        _ if matches!(needs(fault, invariant), Needs::Fixed | Needs::Rolling) => {
+            plan.is_stormy() && plan.limits[0].window_ms <= 3_000
+        }
         BOUNDED_LOSS => plan.incident == Some(Incident::Crashes),
         LOWERED => plan.incident == Some(Incident::Lowered),
         FITTING_IS_ADMITTED | SLOW_LEADER_IS_KEPT | COUNTS_FROM_RESET => plan.is_calm,
         MAJORITY_SERVES | DOES_NOT_LEAD | NO_CIRCLES | NAMED => plan.failing.is_some(),
-        _ => true,
+        NO_MARK_MISSED | ONE_EXECUTION => plan.is_stormy(),
+        _ => plan.fitting.is_none(),
     }
+}
+
+/// The part of a policy that a fault needs. Each further limit makes a run slower, and denies calls
+/// that might have shown the fault.
+#[derive(Clone, Copy)]
+enum Needs {
+    WholePolicy,
+    /// One limit that takes allowances.
+    Fixed,
+    Rolling,
+    /// Many calls, and no limit that they reach.
+    Calls,
+}
+
+fn needs(fault: Fault, invariant: &str) -> Needs {
+    match fault {
+        Fault::NeighboursWindowTaken | Fault::ReleasedEarly => Needs::WholePolicy,
+        Fault::ReleasedUnrecorded | Fault::AllowanceOutlivesCounters => Needs::Fixed,
+        _ if [IN_SPAN, FITS_THE_SPAN].contains(&invariant) => Needs::Rolling,
+        _ if [NO_MARK_MISSED, ONE_EXECUTION].contains(&invariant) => Needs::Calls,
+        _ => Needs::WholePolicy,
+    }
+}
+
+fn narrow(plan: &mut Plan, needs: Needs) {
+    let limit = match needs {
+        Needs::WholePolicy => return,
+        Needs::Fixed | Needs::Rolling => LimitPlan {
+            is_rolling: matches!(needs, Needs::Rolling),
+            mode: Mode::Enforced,
+            keys_max: None,
+            refund_max: u64::MAX,
+            ..plan.limits[0]
+        },
+        Needs::Calls => {
+            plan.calls_per_s *= 4;
+            LimitPlan::plain(1_000, 1 << 42)
+        }
+    };
+    plan.limits = vec![limit];
+    plan.keys.retain(|key| key.limit == 0);
 }
 
 /// Whether a fixed and a rolling limit have short windows of one length.
@@ -232,7 +290,6 @@ fn has_mixed_windows(plan: &Plan) -> bool {
 #[test]
 fn every_planted_fault_is_caught_by_the_invariant_that_is_named() {
     assert_eq!(TABLE.len() + OF_UNUSED_COUNTERS.len(), Fault::ALL.len());
-    let first = super::number("TOLLGATE_SIM_FIRST").unwrap_or(1);
     let mut missed = Vec::new();
     let only = std::env::var("TOLLGATE_SIM_FAULT").ok();
     let is_chosen = |fault: &Fault| {
@@ -248,6 +305,9 @@ fn every_planted_fault_is_caught_by_the_invariant_that_is_named() {
             .iter()
             .find(|(planted, _, _)| *planted == fault)
             .unwrap_or_else(|| panic!("{fault:?} is not in the table"));
+        let known = FIRST_SEEDS.iter().find(|(rare, _)| *rare == fault);
+        let first = super::number("TOLLGATE_SIM_FIRST").or(known.map(|(_, seed)| *seed));
+        let first = first.unwrap_or(1);
         let mut others = std::collections::BTreeSet::new();
         let caught = (first..first + SEEDS).find_map(|seed| {
             let mut plan = Plan::new(seed);
@@ -255,6 +315,7 @@ fn every_planted_fault_is_caught_by_the_invariant_that_is_named() {
                 return None;
             }
             plan.need(disturbances);
+            narrow(&mut plan, needs(fault, invariant));
             let outcome = run_with(plan.clone(), false, |world| {
                 world.faults = fault.into();
                 world.check.plant(fault.into());
@@ -267,6 +328,9 @@ fn every_planted_fault_is_caught_by_the_invariant_that_is_named() {
                     outcome.failure
                 }
                 name => {
+                    if let Some(name) = name.filter(|_| only.is_some()) {
+                        println!("{seed:#x} breaks another invariant: {name}");
+                    }
                     others.extend(name);
                     None
                 }

@@ -49,6 +49,8 @@ scenes! {
     VoterRemoved = "voters removed",
     LeaderRemoved = "leaders removed, and another one confirmed it",
     RemovedAgain = "removals repeated while voters changed",
+    RemovalRefused = "removals refused for the voters that they would leave",
+    RemovalCancelled = "cancellations of removals that were confirmed",
     BlackedOut = "voters that lost power when others were removed",
     LeftAlone = "voters that were left alone and lost power",
     ClientJoined = "lease clients joined",

@@ -20,12 +20,17 @@ impl World {
         }
     }
 
-    /// An operator repeats an incomplete removal.
+    /// An operator repeats an incomplete removal, or cancels it.
     pub fn remove_again(&mut self) {
         let members = self.check.oracle().members();
         let leaving = members.filter(|(_, entry)| entry.leaving);
         let nodes: Vec<NodeId> = leaving.map(|(node, _)| node).collect();
-        if !nodes.is_empty() {
+        if nodes.is_empty() {
+            return;
+        }
+        if self.departure.is_none() && self.rng.below(3) == 0 {
+            self.operate(Operate::CancelRemoval { nodes });
+        } else {
             self.note(Scene::RemovedAgain);
             self.operate(Operate::Remove { nodes });
         }
