@@ -2,8 +2,7 @@
 
 mod site;
 
-pub(super) use site::SitePattern;
-
+use self::site::SitePattern;
 use super::uri;
 use crate::names::Glob;
 

@@ -192,7 +192,7 @@ mod tests {
                 both(
                     "require",
                     "op: exists, value: true",
-                    "op: like, value: '*.example.corp/*'",
+                    "op: like, value: '*.example.museum/*'",
                 ),
                 "write the scheme",
             ),

@@ -9,7 +9,7 @@ use crate::{
             Check, Condition, Dialect, Policy, SourceLocation, Subject, TargetKind, Test, Tool,
             Unlisted,
         },
-        like::{SitePattern, has_usual_ending},
+        like::has_usual_ending,
         path::{Path, Segment},
         uri,
     },
@@ -21,7 +21,7 @@ const RULES_BYTES_MAX: usize = 400;
 /// Parts of the names of arguments that have a URL.
 const URL_WORDS: [&str; 5] = ["url", "link", "href", "endpoint", "webhook"];
 /// Parts of the names of arguments that have the name of a host or a file, for which a pattern for
-/// text is right. If a call gives a URL there after all, [`SitePattern`] judges it.
+/// text is right. If a call gives a URL there after all, the pattern judges its host.
 const NAME_WORDS: [&str; 10] = [
     "host", "domain", "server", "fqdn", "zone", "sni", "name", "path", "file", "repo",
 ];
@@ -212,7 +212,8 @@ fn host_as_text(condition: &Condition, is_required: bool) -> Option<String> {
             Segment::Each => None,
         })?;
     let says = |words: &[&str]| words.iter().any(|word| key.contains(word));
-    let is_url = says(&URL_WORDS) || key.starts_with("uri") || key.ends_with("uri");
+    let has_url_word = says(&URL_WORDS) || key.starts_with("uri") || key.ends_with("uri");
+    let is_url = has_url_word && !NAME_WORDS.iter().any(|word| key.ends_with(word));
     if !is_url && says(&NAME_WORDS) {
         return None;
     }
@@ -226,24 +227,11 @@ fn host_as_text(condition: &Condition, is_required: bool) -> Option<String> {
             format!(
                 "`{written}` is matched as text, and not with the host of a URL: write `{}` for URLs, \
                  `*@{}` for addresses, or an `op: regex` for names of hosts",
-                url_patterns(site, lets_pass),
+                site.for_urls(lets_pass),
                 site.domain()
             )
         })
     })
-}
-
-/// The patterns for the URLs of a site. A rule that stops calls needs every scheme and every port.
-fn url_patterns(site: &SitePattern, lets_pass: bool) -> String {
-    let domain = site.domain();
-    match (lets_pass, site.has_subdomains()) {
-        (true, true) => format!("https://*.{domain}/*"),
-        (true, false) => format!("https://{domain}/*"),
-        (false, true) => format!(
-            r#"["*://{domain}/*", "*://{domain}:*", "*://*.{domain}/*", "*://*.{domain}:*"]"#
-        ),
-        (false, false) => format!(r#"["*://{domain}/*", "*://{domain}:*"]"#),
-    }
 }
 
 #[cfg(test)]
@@ -271,7 +259,18 @@ mod tests {
                 "https://*.a.com/*",
             ),
             ("require", "args.url", "'a.com*'", "https://a.com/*"),
-            ("require", "args.to", "'*.A.COM:443'", "https://*.a.com/*"),
+            (
+                "require",
+                "args.to",
+                "'*.A.COM:81/B*'",
+                "https://*.a.com:81/B*",
+            ),
+            (
+                "deny_if",
+                "args.url",
+                "'a.ru*/b'",
+                r#"["*://a.ru/b", "*://a.ru:*/b"]"#,
+            ),
             (
                 "deny_if",
                 "args.url",
@@ -285,6 +284,8 @@ mod tests {
         }
         for (path, pattern) in [
             ("args.server", "'*.a.com'"),
+            ("args.uplink_host", "'*.a.com'"),
+            ("args.webhook_event", "'invoice.payment*'"),
             ("args.path", "'*.env.dev'"),
             ("args.symlink", "'*.d.ts'"),
             ("args.url", "'*.tar.gz'"),

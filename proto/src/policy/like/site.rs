@@ -5,41 +5,51 @@
 
 use crate::names::Glob;
 
-/// Endings that make `*.tar.gz` or `*.d.ts` the name of a file. No domain ends so.
-const FILE_ENDINGS: [&str; 18] = [
-    "bz2", "css", "csv", "gz", "html", "js", "json", "jsonl", "pdf", "tgz", "toml", "ts", "txt",
-    "xml", "xz", "yaml", "yml", "zst",
+/// The common endings of domains that are no codes of countries.
+const DOMAIN_ENDINGS: [&str; 19] = [
+    "app", "biz", "cloud", "com", "corp", "dev", "edu", "example", "gov", "info", "int",
+    "internal", "lan", "local", "net", "onion", "org", "test", "xyz",
+];
+/// Two letters that more often end the name of a file, as in `*.tar.gz` and `*.test.py`.
+const FILE_ENDINGS: [&str; 14] = [
+    "cc", "cs", "db", "go", "gz", "js", "md", "py", "rb", "rs", "sh", "so", "ts", "xz",
 ];
 
 #[derive(Clone, Debug)]
 pub struct SitePattern {
-    /// In lower case, and without a port.
+    /// In lower case.
     host: Glob,
-    has_path: bool,
+    /// Each is empty, or begins with its delimiter.
+    port: String,
+    path: String,
 }
 
 impl SitePattern {
     pub(super) fn of(pattern: &str) -> Option<Self> {
-        let host = pattern.split(['/', ':']).next()?.to_ascii_lowercase();
+        let (authority, path) = pattern.split_at(pattern.find('/').unwrap_or(pattern.len()));
+        let (host, port) = authority.split_at(authority.find(':').unwrap_or(authority.len()));
+        let host = host.to_ascii_lowercase();
         // In `http*.example.com`, the star also stands for the end of the scheme.
         let host = match host.split_once('*')? {
             ("http" | "https", rest) => format!("*{rest}"),
             _ => host,
         };
-        let (_, ending) = host.trim_matches(['*', '.']).rsplit_once('.')?;
-        let is_domain = ending.len() > 1
+        let (_, ending) = host.trim_end_matches('*').rsplit_once('.')?;
+        let is_country = ending.len() == 2
             && ending.bytes().all(|byte| byte.is_ascii_alphabetic())
             && !FILE_ENDINGS.contains(&ending);
-        is_domain.then(|| Self {
+        (is_country || DOMAIN_ENDINGS.contains(&ending)).then(|| Self {
             host: Glob::new(&host),
-            has_path: pattern.contains('/'),
+            port: port.to_owned(),
+            path: path.to_owned(),
         })
     }
 
     /// Whether `text` is a URL whose host gives another answer than the whole text, which is like
     /// the pattern if `is_like`.
     pub(super) fn contradicts(&self, text: &str, is_like: bool) -> bool {
-        let Some((_, rest)) = text.split_once("://") else {
+        let url = text.split_once("://");
+        let Some((_, rest)) = url.filter(|(scheme, _)| *scheme != "file") else {
             return false;
         };
         let authority = rest.split(['/', '\\', '?', '#']).next().unwrap_or_default();
@@ -49,7 +59,7 @@ impl SitePattern {
         if is_like {
             !is_of_site
         } else {
-            is_of_site && !self.has_path
+            is_of_site && self.path.is_empty()
         }
     }
 
@@ -61,6 +71,25 @@ impl SitePattern {
     /// Whether it covers the hosts below its [domain](Self::domain).
     pub fn has_subdomains(&self) -> bool {
         self.host.as_str().starts_with('*')
+    }
+
+    /// The patterns for its URLs, as a policy writes them. `lets_pass`: a call with such a URL
+    /// passes. A rule that stops calls needs every scheme and every port.
+    pub fn for_urls(&self, lets_pass: bool) -> String {
+        let (domain, Self { port, path, .. }) = (self.domain(), self);
+        let place = format!("{port}{}", if path.is_empty() { "/*" } else { path });
+        let below = self.has_subdomains().then(|| format!("*.{domain}"));
+        if lets_pass {
+            return format!("https://{}{place}", below.as_deref().unwrap_or(domain));
+        }
+        let mut patterns = Vec::new();
+        for host in [domain].into_iter().chain(below.as_deref()) {
+            patterns.push(format!("\"*://{host}{place}\""));
+            if port.is_empty() {
+                patterns.push(format!("\"*://{host}:*{path}\""));
+            }
+        }
+        format!("[{}]", patterns.join(", "))
     }
 }
 
@@ -82,7 +111,9 @@ mod tests {
             ("*.example.de", "db.example.de", Yes),
             ("*.env.dev", "app/.env.dev", Yes),
             ("*.tar.gz", "https://other.test/a.tar.gz", Yes),
-            ("*.pdf", "https://other.test/a.pdf", Yes),
+            ("*.thumb.png", "https://other.test/a.thumb.png", Yes),
+            ("*.env.dev", "file:///app/.env.dev", Yes),
+            ("*.onion", "http://a.onion/", Ambiguous),
         ] {
             let found = LikePattern::new(pattern).unwrap().compare(text);
             assert_eq!(found, likeness, "{pattern} {text}");
