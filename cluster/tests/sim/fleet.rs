@@ -5,6 +5,7 @@
 use super::{
     clock::{MS, SECOND},
     event::Event,
+    net::Weather,
     plan::Plan,
     policy::{KeyPlan, LimitPlan},
     scenes::Scene,
@@ -52,7 +53,7 @@ impl FleetPlan {
     }
 
     fn plan(self) -> Plan {
-        let plan = Plan::new(4).healthy(self.nodes);
+        let plan = Plan::new(1).healthy(self.nodes);
         let limit = LimitPlan {
             is_rolling: self.is_rolling,
             ..LimitPlan::plain(60_000, 30)
@@ -65,6 +66,15 @@ impl FleetPlan {
             limits: vec![limit],
             keys: (0..self.agents).map(key).collect(),
             fleet: Some(self),
+            // The figures of the manual depend on these, so they do not follow what a seed draws.
+            weather: Weather {
+                delay_us: 500,
+                ..Weather::default()
+            },
+            start_ms: 1_785_000_069_975,
+            skew_ms: 200,
+            freshness_ns: 4 * SECOND,
+            stay_ns: None,
             ..plan
         }
     }
