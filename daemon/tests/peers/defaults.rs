@@ -27,7 +27,8 @@ fn assert_30_calls_pass(server: &Running, connections: &Value) {
 
 #[test]
 fn langchain_gets_30_calls_a_minute_from_three_nodes() {
-    let (server, token) = (upstream(), new_token());
+    let server = upstream();
+    let token = new_token();
     let policies = format!("  p: {{ file: {GENERATE_IMAGE} }}\n");
     let nodes = four_patient(&format!(
         "servers: {{ s: {{ url: '{}' }} }}\n{}",
@@ -44,7 +45,8 @@ fn langchain_gets_30_calls_a_minute_from_three_nodes() {
 
 #[test]
 fn langchain_gets_30_calls_a_minute_under_wrap() {
-    let (server, home) = (upstream(), Home::with(&json!({})));
+    let server = upstream();
+    let home = Home::with(&json!({}));
     let state = home.path("state");
     let args = [
         "wrap",

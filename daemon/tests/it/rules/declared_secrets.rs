@@ -134,7 +134,8 @@ fn the_secrets_of_a_command_are_hidden_and_unmask_lifts_each_also_under_a_mask()
 
 #[test]
 fn the_secrets_in_headers_and_in_a_url_are_hidden_and_unmask_lifts_each() {
-    let (dir, remote) = (files(), repeating(true));
+    let dir = files();
+    let remote = repeating(true);
     let path = [0, 1, 2, 3, 4].map(|at| file(&dir, at));
     let mut server = remote.at(&format!(
         "${{file:{}}}/mcp?pin=${{file:{}}}",
@@ -243,7 +244,8 @@ fn an_unmasked_secret_stays_out_of_the_log() {
 
 #[test]
 fn wrap_hides_what_a_header_reads_from_a_file() {
-    let (dir, remote) = (files(), repeating(false));
+    let dir = files();
+    let remote = repeating(false);
     fs::write(dir.path().join("p.json"), policy(json!({})).to_string()).unwrap();
     let mut wrap = program(tollgate_binary());
     wrap.current_dir(&dir)
@@ -259,7 +261,9 @@ fn wrap_hides_what_a_header_reads_from_a_file() {
 
 #[test]
 fn the_keys_inside_a_declared_value_and_its_encoded_forms_are_hidden() {
-    let (dir, remote, grant) = (tempfile::tempdir().unwrap(), repeating(true), new_token());
+    let dir = tempfile::tempdir().unwrap();
+    let remote = repeating(true);
+    let grant = new_token();
     let declared = |name: &str, value: &str| {
         fs::write(dir.path().join(name), value).unwrap();
         json!({ "file": dir.path().join(name) })

@@ -70,7 +70,8 @@ fn check_people(home: &Home, gate: &Gate, operator: &Operator) {
 
 #[test]
 fn a_data_directory_keeps_people_an_exceptions_spending_and_both_kinds_of_window() {
-    let (home, server) = (Home::of(PEOPLE), upstream());
+    let home = Home::of(PEOPLE);
+    let server = upstream();
     let (gate, operator) = serve(&home, &server.url());
     assert_has(operator.done("auth sign-ins"), &["alice", "bob", "claude"]);
     assert_has(
@@ -85,7 +86,8 @@ fn a_data_directory_keeps_people_an_exceptions_spending_and_both_kinds_of_window
 
 #[test]
 fn a_backup_keeps_people_their_usage_and_an_exceptions_spending() {
-    let (home, server) = (Home::of(PEOPLE), upstream());
+    let home = Home::of(PEOPLE);
+    let server = upstream();
     fs::remove_dir_all(home.path("data")).unwrap();
     assert_has(
         home.run("cluster restore backup.state -c tollgate.yaml"),

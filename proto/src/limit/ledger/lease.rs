@@ -52,8 +52,9 @@ impl OpenRow {
         self.stored.saturating_add(self.implied)
     }
 
-    /// Whether a node with these totals has spent units that it did not have, or that it had said it
-    /// would not spend. An overtaken message has totals that were true once, so it is no such case.
+    /// Whether a node with these totals has spent units that it did not have, or that it had said
+    /// it would not spend. An overtaken message has totals that were true once, so it is no such
+    /// case.
     fn is_overspent(&self, returned_total: u128, spent_total: u64) -> bool {
         // A release has returned the units of an implied row, which the node's own total lacks.
         let is_newest = returned_total >= self.row.returned.0 || self.is_implied;
@@ -288,7 +289,10 @@ impl Ledger {
         request: &LeaseRequest,
         former: CounterKey,
     ) -> Result<(), Refusal> {
-        let Some(spent) = self.spent_of(former).filter(|_| former != request.key) else {
+        if former == request.key {
+            return Ok(());
+        }
+        let Some(spent) = self.spent_of(former) else {
             return Ok(());
         };
         let window = RowWindow::Present(self.places(request.key));
@@ -381,7 +385,8 @@ impl Ledger {
             return Ok(());
         }
         let window = RowWindow::Present(places);
-        let (identity, used) = (counter.identity(), counter.used);
+        let identity = counter.identity();
+        let used = counter.used;
         let mut open = self.open_row(session, node, identity, returned.key, window)?;
         if self.rules < ALLOWANCE_RULES {
             // Earlier releases credit the stored number, also where it is a mark for "used up".
@@ -596,7 +601,8 @@ impl Ledger {
         Merged::credited(row, u64::try_from(credit).unwrap_or(u64::MAX))
     }
 
-    /// Refuses all further commands of a session whose totals cannot be true. What it holds is lost.
+    /// Refuses all further commands of a session whose totals cannot be true. What it holds is
+    /// lost.
     fn quarantine(&mut self, session: NodeSession) {
         self.end(session, SessionState::Quarantined, true);
     }

@@ -219,7 +219,8 @@ fn host_as_text(condition: &Condition, is_required: bool) -> Option<String> {
     }
     let lets_pass = matches!(condition.test, Test::Like(_)) == is_required;
     patterns.iter().find_map(|pattern| {
-        let (written, site) = (pattern.as_str(), pattern.site()?);
+        let site = pattern.site()?;
+        let written = pattern.as_str();
         let is_site = is_url || site.has_subdomains() && has_usual_ending(site.domain());
         // Where it stops calls, two open ends make it stop too many, and none too few.
         let guards_less = lets_pass || !site.has_subdomains() || !written.ends_with('*');
