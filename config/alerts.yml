@@ -80,7 +80,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} has a problem with an identity provider"
-          description: "`tollgate status` says why. Known keys stay in use, and tokens of a new key are not accepted."
+          description: "`tollgate status` says why. Known keys and valid tokens stay in use, but sign-ins, refreshes, exchanges or tokens of a new key may fail."
 
       - alert: TollgateDeciderFailing
         expr: max without (kind) (tollgate_trouble{kind="decider"}) == 1

@@ -56,12 +56,14 @@ pub struct CountedPrice {
     pub default: Option<u64>,
 }
 
-const REMEDY: &str = "write a number such as 0.04, without quotes or a currency";
+const REMEDY: &str = "write a number such as 0.04, without a currency";
 
 impl Money {
     fn read(value: &Any) -> Result<Self, String> {
         match value {
             Any::Number(digits) => digits.parse(),
+            // A limit takes `max: "30"` too, and templates quote every value.
+            Any::String(text) if let Ok(amount) = text.parse() => Ok(amount),
             other => Err(format!("this is {}: {REMEDY}", other.kind())),
         }
     }

@@ -408,6 +408,15 @@ impl Resolver<'_> {
                 "`url` is what comes before `/mcp`, such as https://gate.example.com",
             );
         }
+        let path = url.path().trim_end_matches('/');
+        if !path.is_empty() {
+            let message = format!(
+                "clients look for the gateway's metadata outside this path, so the proxy must also \
+                 forward /.well-known/oauth-authorization-server{path} and \
+                 /.well-known/oauth-protected-resource{path}, with all that follows"
+            );
+            self.note(typed.at, message);
+        }
         Some(base.into())
     }
 

@@ -197,6 +197,12 @@ impl Resolver<'_> {
 
     fn check_oauth(&mut self, raw: &raw::Server, oauth: &OAuth, at: Pos) {
         let (has_secret, has_key) = (raw.client_secret.is_some(), raw.client_key_file.is_some());
+        if oauth.mode == OAuthMode::Exchange && oauth.audience.is_none() && oauth.scopes.is_empty()
+        {
+            let message = "without `audience`, some providers issue a token that opens other \
+                           services too: set it to the provider's name for this server";
+            self.note(at, message);
+        }
         let problem = match oauth.mode {
             _ if has_secret && has_key => {
                 "a client has `client_secret` or `client_key_file`, not both"

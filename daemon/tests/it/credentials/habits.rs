@@ -66,6 +66,8 @@ fn every_habit_signs_in_and_renews_in_all_three_ways() {
         case(&[WantsIdBesideBasic], json!({})),
         case(&[RefusesIdBesideBasic], json!({})),
         case(&[MovesMetadata], json!({})),
+        case(&[NeedsScopeInRefresh], json!({})),
+        case(&[RefusesScopeInRefresh], json!({})),
         case(&[DecodesNoBasic], json!({})),
         case(&[NamesNoAuthorizationServer], json!({})),
         case(&[FailsAtResourceMetadata], json!({ "issuer": "ORIGIN" })),

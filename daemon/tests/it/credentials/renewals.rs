@@ -24,12 +24,13 @@ fn a_renewal_that_is_refused_in_any_words_leads_to_the_link_and_is_not_repeated(
     let office =
         Office::start(&json!({ "s": hosted.entry("person", &json!({ "client_id": "fixed" })) }));
     let user = User::new();
-    for refusal in [
-        error(400, "invalid_request"),
-        error(403, "unauthorized_client"),
-        error(200, "invalid_refresh_token"),
-        error(200, "token_revoked"),
-        plain(401, Value::Null),
+    // A request that is called invalid is sent once more without its scopes.
+    for (refusal, requests) in [
+        (error(400, "invalid_request"), 2),
+        (error(403, "unauthorized_client"), 1),
+        (error(200, "invalid_refresh_token"), 1),
+        (error(200, "token_revoked"), 1),
+        (plain(401, Value::Null), 1),
     ] {
         office.connect_person("s");
         office.assert_works("s");
@@ -46,7 +47,7 @@ fn a_renewal_that_is_refused_in_any_words_leads_to_the_link_and_is_not_repeated(
             );
         }
         assert_eq!(office.connection("s")["state"], "ended");
-        assert_eq!(hosted.renewals(), before + 2);
+        assert_eq!(hosted.renewals(), before + 2 * requests);
     }
 }
 

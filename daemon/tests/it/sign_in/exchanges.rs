@@ -162,9 +162,10 @@ fn a_refusal_tells_the_person_and_the_operator_why_and_no_other_token_goes_to_th
     let federation = Federation::default();
     let (gate, _, tokens) = signed_in(&federation);
     federation.company.issuer.change(|state| {
-        state.grants = Some(Box::new(|form, _| {
+        state.grants = Some(Box::new(|form, usual| {
             match form["requested_token_type"].as_str() {
                 Some(ID_JAG) => json!({ "access_token": "for-anything" }),
+                None => usual.clone(),
                 _ => json!({ "error": "access_denied", "error_description": "not <b>assigned" }),
             }
         }));
@@ -243,9 +244,9 @@ fn each_sign_in_exchanges_its_own_token() {
     let (gate, app, older) = signed_in(&federation);
     // The provider takes only the tokens of the latest sign-in.
     let newer = federation.sign_in(&app, &person("ana", &[]));
-    assert_eq!(call(&gate, "s", &older.access).status, 502);
+    assert_eq!(call(&gate, "s", &older.access).status, 401);
     assert_eq!(call(&gate, "s", &newer.access).status, 200);
-    assert_eq!(call(&gate, "s", &older.access).status, 502);
+    assert_eq!(call(&gate, "s", &older.access).status, 401);
 }
 
 #[test]

@@ -15,7 +15,7 @@ use support::{
 };
 
 /// A status, a body, and whether that refuses the person's token for good.
-const FAILURES: [(&str, &str, bool); 14] = [
+pub(super) const FAILURES: [(&str, &str, bool); 14] = [
     ("", "", false),
     ("200 OK", "<h1>Welcome to the guest network</h1>", false),
     ("200 OK", "{}", false),
@@ -48,6 +48,10 @@ enum Way {
     Dashboard,
 }
 
+pub(super) fn seed() -> u64 {
+    std::env::var("TOLLGATE_SIGN_IN_SEED").map_or(1, |seed| seed.parse().unwrap())
+}
+
 /// Whether a call of `echo` runs. A healthy provider lets nobody in this test do that.
 fn can_call(gate: &Gate, tokens: &Tokens) -> bool {
     let reply = echo(gate, &tokens.access);
@@ -56,7 +60,7 @@ fn can_call(gate: &Gate, tokens: &Tokens) -> bool {
 
 #[test]
 fn no_failure_of_the_provider_gives_more_access_and_no_lasting_refusal_passes_for_an_outage() {
-    let seed = std::env::var("TOLLGATE_SIGN_IN_SEED").map_or(1, |seed| seed.parse().unwrap());
+    let seed = seed();
     let mut random = test_server::Rng::new(seed);
     let company = Company::default();
     let (gate, _) = serve(&company);

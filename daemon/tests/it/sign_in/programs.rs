@@ -110,14 +110,41 @@ fn only_a_token_that_opens_something_is_returned_and_strangers_reach_the_provide
         r#"{"error":"invalid_client"}"#,
     );
     let statuses: Vec<_> = (0..125)
-        .map(|_| ask_as(&gate, "job:guess", &json!({})).status)
+        .map(|number| ask_as(&gate, &format!("job:guess{number}"), &json!({})).status)
         .collect();
     assert_eq!(statuses[0], 401);
     // A new minute may begin meanwhile, but one of the two has over 60 requests.
-    assert!(statuses.contains(&503));
+    assert!(statuses.contains(&429));
     assert!(gate.log().contains("a program is refused") && !gate.log().contains("guess"));
     // People have a bound of their own.
     company.sign_in(&App::new(gate.address), &json!({ "sub": "alice" }));
+}
+
+#[test]
+fn a_program_with_a_wrong_secret_shuts_out_no_other_at_its_address() {
+    let company = Company::default();
+    let gate = start(&company.config());
+    let refusal = r#"{"error":"invalid_client"}"#;
+    company.reply_at("/token", "401 Unauthorized", refusal);
+    let replies: Vec<_> = (0..125)
+        .map(|_| ask_as(&gate, "job:outdated", &json!({})))
+        .collect();
+    let throttled = replies.iter().find(|reply| reply.status == 429).unwrap();
+    assert_has(throttled.text(), &["refused", "secret"]);
+    company.issuer.change(|state| state.replies.clear());
+    issue(&company.issuer, &json!({}));
+    assert_eq!(ask_as(&gate, "job:right", &json!({})).status, 200);
+}
+
+#[test]
+fn at_entra_a_program_without_a_scope_gets_that_of_the_gateways_audience() {
+    let mut company = Company::default();
+    company.auth["provider"] = "entra".into();
+    company.auth["audience"] = "second-client".into();
+    let gate = start(&company.config());
+    issue(&company.issuer, &json!({ "aud": "second-client" }));
+    assert_eq!(ask_as(&gate, "job:s", &json!({})).status, 200);
+    assert_eq!(company.issuer.forms("second-client/.default").len(), 1);
 }
 
 #[test]

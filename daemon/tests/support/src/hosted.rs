@@ -42,6 +42,9 @@ pub enum Habit {
     RefusesResource,
     RefusesConsent,
     WantsLocalhost,
+    /// It grants `read` alone, and refuses a refresh that does not ask for just that.
+    NeedsScopeInRefresh,
+    RefusesScopeInRefresh,
 }
 
 /// The parameters of a request, with `path`, and the secret of a header as `client_secret`.
@@ -348,6 +351,12 @@ impl State {
         {
             return error(401, "unauthorized_client");
         }
+        if get(form, "grant_type") == "refresh_token"
+            && (self.has(NeedsScopeInRefresh) && get(form, "scope") != "read"
+                || self.has(RefusesScopeInRefresh) && form.contains_key("scope"))
+        {
+            return error(400, "invalid_request");
+        }
         let challenge =
             URL_SAFE_NO_PAD.encode(daemon::hash::sha256(get(form, "code_verifier").as_bytes()));
         let is_offline = match (
@@ -369,9 +378,11 @@ impl State {
         let refresh = is_offline.then(random_text);
         self.access.insert(access.clone());
         self.refresh.extend(refresh.clone());
+        let scope =
+            (self.has(NeedsScopeInRefresh) || self.has(RefusesScopeInRefresh)).then_some("read");
         plain(
             200,
-            json!({ "access_token": access, "refresh_token": refresh, "token_type": "Bearer", "expires_in": 3_600 }),
+            json!({ "access_token": access, "refresh_token": refresh, "token_type": "Bearer", "expires_in": 3_600, "scope": scope }),
         )
     }
 

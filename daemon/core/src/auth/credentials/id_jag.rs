@@ -38,6 +38,7 @@ const CLAIM_POLL: Duration = Duration::from_millis(50);
 const TOKEN_MS_MAX: u64 = 86_400_000;
 const FIRST_PAUSE_MS: u64 = 10_000;
 const PAUSE_MS_MAX: u64 = 3_600_000;
+const USELESS: &str = "the server refuses its token";
 
 /// One call's need for a token.
 pub(super) struct Redemption<'a> {
@@ -53,8 +54,8 @@ pub(super) struct Redemption<'a> {
 }
 
 impl Redemption<'_> {
-    /// The stored token or a new one, and the scopes that were asked for.
-    pub async fn token(self) -> Result<(Tokens, Vec<String>), Problem> {
+    /// The stored token or a new one. With it comes why a token that is still good was not renewed.
+    pub async fn token(self) -> Result<(Connection, Option<Problem>), Problem> {
         let holder = self.caller.holder.as_deref().unwrap_or_default();
         let place = self.credentials.place(self.target, holder);
         let began = clock::instant();
@@ -67,12 +68,19 @@ impl Redemption<'_> {
             }
             let now_ms = place.store.now_ms();
             let is_claimed = now_ms < record.asking_until_ms;
-            if let Some(Connection { tokens, terms, .. }) = &record.connection
-                && self.fits(terms)
-                && self.refused != Some(&tokens.access)
-                && (!tokens.is_due(now_ms) || is_claimed && !tokens.has_expired(now_ms))
+            let usable =
+                record
+                    .connection
+                    .clone()
+                    .filter(|Connection { tokens, terms, .. }| {
+                        self.fits(terms)
+                            && self.refused != Some(&tokens.access)
+                            && !tokens.has_expired(now_ms)
+                    });
+            if let Some(connection) = &usable
+                && (is_claimed || !connection.tokens.is_due(now_ms))
             {
-                return Ok((tokens.clone(), terms.scopes.clone()));
+                return Ok((connection.clone(), None));
             }
             if is_claimed {
                 sleep(CLAIM_POLL.max(clock::since(began) / 10)).await;
@@ -102,7 +110,13 @@ impl Redemption<'_> {
                 }
             };
             place.update(settle).await?;
-            return redeemed.map(|(tokens, terms)| (tokens, terms.scopes));
+            return match (redeemed, usable) {
+                (Ok((tokens, terms)), _) => Ok((Connection::new(terms, tokens), None)),
+                (Err(problem), Some(usable)) if !problem.is_refusal() => {
+                    Ok((usable, Some(problem)))
+                }
+                (Err(problem), _) => Err(problem),
+            };
         }
         Err("another node has not finished getting its token"
             .to_owned()
@@ -158,16 +172,17 @@ impl Redemption<'_> {
                 Err(failure) => return Err(failure.into()),
             }
         }
-        let refusal = || {
-            self.refused
-                .map(|_| "the server refuses its token".to_owned())
-        };
-        let retries = match record.lost.clone().or_else(refusal) {
-            Some(why) => Some(Retries::next(record.retries.as_ref(), &terms, why, now_ms)?),
-            None => None,
-        };
+        // A token that the server has taken before may just have expired, which is no failure.
+        let lacks_scopes = self.refused.is_some() && !self.wanted.is_empty();
+        let failure = record
+            .lost
+            .clone()
+            .or(lacks_scopes.then(|| USELESS.to_owned()));
+        let retries =
+            failure.map(|why| Retries::next(record.retries.as_ref(), &terms, why, now_ms));
+        let retries = retries.transpose()?;
         let token = self.ask_provider(&terms).await?;
-        record.retries = retries;
+        record.retries = retries.or(record.retries.take());
         let assertion = record.assertion.insert(self.read(token, &terms)?);
         let tokens = present(assertion).await?;
         Ok((tokens, terms))
@@ -187,8 +202,8 @@ impl Redemption<'_> {
         ];
         let exchange = self
             .credentials
-            .exchange(&at_provider, self.caller, &asked, &terms.scopes);
-        Ok(exchange.await?.access)
+            .begin_exchange(self.target, &at_provider, self.caller)?;
+        Ok(exchange.token(&asked, &terms.scopes).await?.access)
     }
 
     fn audience<'s>(&'s self, terms: &'s Terms) -> &'s str {
@@ -241,6 +256,18 @@ impl Retries {
 }
 
 impl Record {
+    /// Notes that the server has refused a token which was new, so that the next assertion counts
+    /// as a retry on every node.
+    pub(super) fn note_useless(&mut self, token: Option<&Hidden>) {
+        let stored = self
+            .connection
+            .as_ref()
+            .map(|connection| &connection.tokens.access);
+        if stored.is_some() && stored == token {
+            self.lost = Some(USELESS.to_owned());
+        }
+    }
+
     /// Ends the claim that was taken at `claimed_ms`. An outage leaves the last token as it is, and
     /// so does a refusal unless that token `is_useless`.
     fn settle(
@@ -263,12 +290,15 @@ impl Record {
                     access: tokens.access.clone(),
                     // A refresh token would outlast the provider's word.
                     refresh: None,
+                    granted: None,
                     renew_ms: bounded(tokens.renew_ms),
                     expires_ms: bounded(tokens.expires_ms),
                 };
                 self.connection = Some(Connection::new(terms.clone(), tokens));
             }
-            Err(Problem::Refused(_)) if is_useless || self.has_run_out(claimed_ms) => {
+            Err(problem)
+                if problem.is_refusal() && (is_useless || self.has_run_out(claimed_ms)) =>
+            {
                 self.connection = None
             }
             Err(_) => {}

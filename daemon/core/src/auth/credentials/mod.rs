@@ -7,6 +7,7 @@
 //! a caller's token or sign-in ─► exchange ─► memory, or id_jag ─► store
 //! ```
 
+mod audience;
 mod authorize;
 mod challenge;
 mod configured;
@@ -61,7 +62,7 @@ use tokens::Tokens;
 const READ_AGAIN: Duration = Duration::from_secs(2);
 /// After a failure, and after a server has refused a new token too, the authorization server is left alone for this long.
 const PAUSE: Duration = Duration::from_secs(2);
-/// An exchanged token is used for this long at most.
+/// The provider is asked for the next exchanged token after this time, so that it can refuse.
 const EXCHANGED_LIFE: Duration = Duration::from_secs(300);
 /// What a node has in memory for a holder is dropped after this time without a call, or earlier beyond the number.
 const ENTRY_IDLE: Duration = Duration::from_secs(600);
@@ -80,10 +81,24 @@ pub enum Problem {
     /// An exchange has given this caller no token, and they may read why.
     #[error("{0}")]
     Refused(String),
+    /// The same, but a new sign-in of the caller's client would help.
+    #[error("{0}")]
+    SignInNeeded(String),
+    /// The identity provider is failing, so nothing is known about this caller.
+    #[error("the identity provider is failing: {}", proto::printable::line(.0))]
+    ProviderDown(String),
     #[error("{0}")]
     Failed(String),
     #[error("{}", crate::base::view::NO_VAULT_KEY)]
     NoVaultKey,
+}
+
+impl Problem {
+    /// Whether an authorization server has decided against this caller, which ends the token that
+    /// they have. After any other problem, that token serves until it expires.
+    fn is_refusal(&self) -> bool {
+        matches!(self, Self::Refused(_) | Self::SignInNeeded(_))
+    }
 }
 
 impl From<String> for Problem {
@@ -147,6 +162,17 @@ struct State {
     /// The holder's latest call, for an exchange: a connection outlives the token that it was opened with.
     caller: Option<Arc<Account>>,
     used: Option<Instant>,
+}
+
+impl State {
+    /// Whether it has a token that could not be had again while its provider is down.
+    fn has_valid_token(&self, now_ms: u64) -> bool {
+        let tokens = self
+            .current
+            .as_ref()
+            .and_then(|(known, _)| known.tokens.as_ref());
+        tokens.is_some_and(|tokens| tokens.expires_ms.is_some_and(|at_ms| now_ms < at_ms))
+    }
 }
 
 fn is_recent(at: Option<Instant>, span: Duration) -> bool {
@@ -241,9 +267,12 @@ impl Credentials {
         let (mut swept, is_full) = (lock(&self.swept), self.entries.len() >= ENTRIES_MAX);
         if is_full || clock::since(*swept) > ENTRY_IDLE {
             *swept = clock::instant();
-            let idle = if is_full { Duration::ZERO } else { ENTRY_IDLE };
+            let now_ms = self.store.now_ms();
             self.entries.retain(|_, entry| {
-                Arc::strong_count(entry) > 1 || is_recent(lock(&entry.state).used, idle)
+                let state = lock(&entry.state);
+                let is_needed = is_recent(state.used, ENTRY_IDLE)
+                    || state.caller.is_some() && state.has_valid_token(now_ms);
+                Arc::strong_count(entry) > 1 || is_needed && !is_full
             });
         }
     }
@@ -274,6 +303,14 @@ impl Credentials {
         if target.auth.iter().any(|auth| auth.exchanges()) {
             let entry = self.entry(target);
             let mut state = lock(&entry.state);
+            // A new sign-in is not answered with the challenge that has caused it.
+            let identity_in = |account: &Option<Arc<Account>>| {
+                Some(Arc::as_ptr(account.as_ref()?.identity.as_ref()?))
+            };
+            if identity_in(&state.caller) != identity_in(&target.account) {
+                let failure = &mut state.failure;
+                failure.take_if(|(problem, _)| matches!(problem, Problem::SignInNeeded(_)));
+            }
             state.caller.clone_from(&target.account);
             state.used = Some(clock::instant());
         }
@@ -369,12 +406,6 @@ impl Credentials {
                 if self.store.is_of_node() {
                     (state.challenge, state.wanted) = (None, Vec::new());
                 }
-                // An exchanged token holds only while the issuer vouches for its caller.
-                let exchanges = matches!(problem, Problem::Refused(_))
-                    || entry
-                        .auth
-                        .iter()
-                        .any(|auth| auth.exchanges() && !auth.asserts());
                 state.current.take_if(|(known, _)| {
                     let has_expired = known
                         .tokens
@@ -382,7 +413,7 @@ impl Credentials {
                         .is_some_and(|tokens| tokens.has_expired(self.store.now_ms()));
                     let is_empty = known.tokens.is_none() && known.keys.is_empty();
                     is_empty
-                        || exchanges
+                        || problem.is_refusal()
                         || has_expired
                         || refused.is_some() && known.token() == refused
                 });
@@ -459,7 +490,9 @@ impl Credentials {
                     wanted: &wanted,
                     refused,
                 };
-                Box::pin(redemption.token()).await?
+                let (connection, setback) = Box::pin(redemption.token()).await?;
+                presented.setback = setback;
+                (connection.tokens, connection.terms.scopes)
             }
             (OAuthMode::Shared | OAuthMode::Person | OAuthMode::User, _) => {
                 let place = self.place(target, connection_holder(target));

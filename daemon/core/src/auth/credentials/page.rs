@@ -114,7 +114,11 @@ fn unanswered(why: String) -> Failure {
 fn failed(problem: Problem) -> Failure {
     match problem {
         Problem::NotConnected(why) => (StatusCode::BAD_REQUEST, why),
-        why @ (Problem::Failed(_) | Problem::Refused(_) | Problem::NoVaultKey) => {
+        why @ (Problem::Failed(_)
+        | Problem::Refused(_)
+        | Problem::SignInNeeded(_)
+        | Problem::ProviderDown(_)
+        | Problem::NoVaultKey) => {
             tracing::warn!(target: LOG, "a server was not connected: {why}");
             (
                 StatusCode::BAD_GATEWAY,

@@ -3,7 +3,7 @@
 use super::{
     Credentials, Entry, PAUSE, Presented, Problem,
     challenge::{Challenge, union},
-    connection_holder, discovery, is_recent,
+    connection_holder, discovery, holder, is_recent,
     record::Record,
 };
 use crate::{
@@ -102,6 +102,12 @@ impl Credentials {
     ) -> Result<Option<Arc<Presented>>, Problem> {
         if is_repeat {
             lock(&entry.state).futile = Some(clock::instant());
+        }
+        if is_repeat && oauth.mode == OAuthMode::IdJag {
+            let place = self.place(target, holder(target).unwrap_or_default());
+            place
+                .update(|record| record.note_useless(used.token()))
+                .await?;
         }
         let is_futile = is_recent(lock(&entry.state).futile, PAUSE);
         let next = match entry.known(false, self.store.now_ms()) {

@@ -14,10 +14,7 @@ use super::{
     tokens::{NoToken, Tokens},
 };
 use crate::{
-    auth::oauth::{
-        Parameters,
-        renewals::{self, RENEWAL_WAIT},
-    },
+    auth::oauth::renewals::{self, RENEWAL_WAIT},
     base::{
         clock,
         tasks::spawn_local,
@@ -247,16 +244,8 @@ impl Renewal<'_> {
     async fn spend(&self, fetcher: &Fetcher, claimed: Connection) -> Result<Record, Problem> {
         let Self { place, oauth, .. } = *self;
         let terms = &claimed.terms;
-        let form = Parameters::of([
-            ("grant_type", "refresh_token"),
-            (
-                "refresh_token",
-                claimed.tokens.refresh.as_ref().map_or("", |token| &token.0),
-            ),
-            ("resource", terms.resource(oauth)),
-        ]);
         let answer = terms
-            .request(fetcher, oauth, form, place.store.now_ms())
+            .refresh(fetcher, oauth, &claimed.tokens, place.store.now_ms())
             .await;
         // Only a process that was suspended fails after its claim. It may have missed the answer, so the claim stays as a sign.
         if let Err(failure) = &answer

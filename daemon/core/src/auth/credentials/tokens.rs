@@ -2,10 +2,17 @@
 
 use super::record::Terms;
 use crate::{
-    auth::oauth::{ClientCredentials, ClientProof, Habits, Metadata, Parameters},
+    auth::oauth::{
+        ClientCredentials, ClientProof, GRANTED_BYTES_MAX, Habits, Metadata, Parameters, Refresh,
+        scope_of_refresh,
+    },
     base::view::{AssertionAudience, Hidden, OAuth, SecretMethod},
-    net::fetch::{self, Fetcher},
+    net::{
+        fetch::{self, Fetcher},
+        http_io::Response,
+    },
 };
+use bytes::Bytes;
 use http::StatusCode;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -14,6 +21,8 @@ use serde_json::Value;
 const TOKEN_BYTES_MAX: usize = 16 << 10;
 /// A token is renewed this long before it expires, or after half of a shorter life.
 const EARLY_MS: u64 = 60_000;
+/// The longest challenge of a provider, which must fit into a link and into a header.
+const CLAIMS_BYTES_MAX: usize = 1 << 10;
 /// Errors that speak of the authorization server's own state, whatever status they come with.
 const OUTAGES: [&str; 6] = [
     "temporarily_unavailable",
@@ -43,6 +52,9 @@ pub(super) struct Tokens {
     /// Milliseconds since 1970, by the store's clock; `None`: when the server refuses it.
     pub renew_ms: Option<u64>,
     pub expires_ms: Option<u64>,
+    /// The scopes that the answer with the first refresh token has named as granted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub granted: Option<String>,
 }
 
 impl Tokens {
@@ -63,6 +75,8 @@ pub(super) struct NoToken {
     pub is_answered: bool,
     /// Its word for a refusal, such as `invalid_grant`.
     error: String,
+    /// The parameter `claims` with which a new sign-in would get the token.
+    pub claims: Option<String>,
     pub why: String,
 }
 
@@ -72,6 +86,7 @@ impl From<String> for NoToken {
             is_refusal: false,
             is_answered: false,
             error: String::new(),
+            claims: None,
             why: format!("token request: {why}"),
         }
     }
@@ -84,6 +99,23 @@ impl NoToken {
             &*self.error,
             "invalid_grant" | "bad_refresh_token" | "invalid_refresh_token"
         )
+    }
+
+    /// Whether the request is probably wrong for everybody, as with a mistyped `audience`.
+    pub fn may_concern_settings(&self) -> bool {
+        matches!(
+            &*self.error,
+            "unsupported_grant_type" | "invalid_target" | "invalid_scope" | "invalid_request"
+        )
+    }
+
+    /// Whether the provider must see the person again, as for a second factor.
+    pub fn wants_person(&self) -> bool {
+        self.claims.is_some()
+            || matches!(
+                &*self.error,
+                "interaction_required" | "login_required" | "insufficient_user_authentication"
+            )
     }
 
     /// Whether a client that the gateway has registered is no longer known.
@@ -185,8 +217,43 @@ impl Terms {
     ) -> Result<Tokens, NoToken> {
         let url = &self.token_endpoint;
         let answer = Box::pin(self.credentials(oauth, url).post(fetcher, url, form)).await?;
+        self.tokens_in(&answer, oauth, began_ms)
+    }
+
+    /// Spends the refresh token among these tokens, and returns the next ones.
+    pub async fn refresh(
+        &self,
+        fetcher: &Fetcher,
+        oauth: &OAuth,
+        tokens: &Tokens,
+        began_ms: u64,
+    ) -> Result<Tokens, NoToken> {
+        let usual = self.scopes.join(" ");
+        let asked = oauth.params.get("scope").unwrap_or(&usual);
+        let refresh = Refresh {
+            token: tokens.refresh.as_ref().map_or("", |token| &token.0),
+            scope: &scope_of_refresh(asked, tokens.granted.as_deref()),
+            resource: self.resource(oauth),
+        };
+        let url = &self.token_endpoint;
+        let client = self.credentials(oauth, url);
+        let answer = Box::pin(client.refresh(fetcher, url, refresh)).await?;
+        let next = self.tokens_in(&answer, oauth, began_ms)?;
+        Ok(Tokens {
+            granted: tokens.granted.clone().or(next.granted),
+            ..next
+        })
+    }
+
+    /// Reads the answer of the token endpoint.
+    pub fn tokens_in(
+        &self,
+        answer: &Response<Bytes>,
+        oauth: &OAuth,
+        began_ms: u64,
+    ) -> Result<Tokens, NoToken> {
         let status = answer.status;
-        let reply = fetch::json(&answer);
+        let reply = fetch::json(answer);
         let Some(access) = text(&reply, "access_token").filter(|_| status.is_success()) else {
             let error = reply["error"].as_str().unwrap_or_default();
             let is_refusal = match status.as_u16() {
@@ -207,6 +274,9 @@ impl Terms {
                 is_refusal,
                 is_answered: true,
                 error: error.to_owned(),
+                claims: text(&reply, "claims")
+                    .map(|claims| claims.0)
+                    .filter(|claims| claims.len() <= CLAIMS_BYTES_MAX),
                 ..why.into()
             });
         };
@@ -224,6 +294,9 @@ impl Terms {
             refresh: text(&reply, "refresh_token"),
             renew_ms: life_ms.map(|ms| after(ms - EARLY_MS.min(ms / 2))),
             expires_ms: life_ms.map(after),
+            granted: text(&reply, "scope")
+                .map(|scope| scope.0)
+                .filter(|scope| scope.len() <= GRANTED_BYTES_MAX),
         })
     }
 }

@@ -2,7 +2,6 @@
 
 use super::{TokenError, provider::Provider};
 use crate::{
-    auth::oauth::Parameters,
     base::{
         clock,
         hash::hash_token,
@@ -138,11 +137,7 @@ async fn question(provider: &Arc<Provider>, token: &str) -> Answer {
     let silent = |why: String| TokenError::Unavailable(format!("the introspection failed: {why}"));
     let client = issuer.client.as_ref();
     let client = client.ok_or_else(|| silent("`auth.client_id` is missing".into()))?;
-    let fields = [("token", token), ("token_type_hint", "access_token")];
-    let reply = provider
-        .post("introspection_endpoint", client, Parameters::of(fields))
-        .await;
-    let reply = reply.map_err(silent)?;
+    let reply = provider.introspect(client, token).await.map_err(silent)?;
     if reply.status != StatusCode::OK {
         return Err(silent(format!(
             "{} answered {}: check `auth.client_id` and `auth.client_secret`, and that this client may introspect",

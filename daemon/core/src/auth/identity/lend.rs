@@ -25,7 +25,7 @@ const METADATA: &str = "/.well-known/oauth-authorization-server";
 const OPEN_MAX: usize = 64;
 const GRANT_TYPES: [&str; 2] = ["authorization_code", "refresh_token"];
 /// What is passed on of a client's fields. `resource` is not, since some providers refuse it.
-const AUTHORIZE_FIELDS: [&str; 9] = [
+const AUTHORIZE_FIELDS: [&str; 10] = [
     "response_type",
     "redirect_uri",
     "state",
@@ -35,15 +35,9 @@ const AUTHORIZE_FIELDS: [&str; 9] = [
     "nonce",
     "prompt",
     "login_hint",
+    "claims",
 ];
-const TOKEN_FIELDS: [&str; 6] = [
-    "grant_type",
-    "code",
-    "redirect_uri",
-    "code_verifier",
-    "refresh_token",
-    "scope",
-];
+const CODE_FIELDS: [&str; 4] = ["grant_type", "code", "redirect_uri", "code_verifier"];
 
 #[derive(Default)]
 pub(super) struct Lending {
@@ -129,13 +123,20 @@ impl Lending {
         let Some(_permit) = permit.filter(|_| self.strangers.may_ask(visit.source)) else {
             return unavailable();
         };
-        let resource = provider.issuer.params.get("resource").unwrap_or_default();
-        let mut passed = Parameters::of(form.pick(&TOKEN_FIELDS)).with([("resource", resource)]);
-        // The client's own scopes were never granted if the operator's have replaced them.
-        if provider.issuer.params.get("scope").is_some() {
-            passed = passed.with([("scope", "")]);
-        }
-        let Ok(theirs) = provider.post("token_endpoint", client, passed).await else {
+        let params = &provider.issuer.params;
+        let answered = if form.get("grant_type") == Some("refresh_token") {
+            // The client's own scopes were never granted if the operator's have replaced them.
+            let scope = params.get("scope").or(form.get("scope"));
+            let token = form.get("refresh_token").unwrap_or_default();
+            provider
+                .refresh(client, token, scope.unwrap_or_default())
+                .await
+        } else {
+            let resource = params.get("resource").unwrap_or_default();
+            let passed = Parameters::of(form.pick(&CODE_FIELDS)).with([("resource", resource)]);
+            provider.redeem(client, passed).await
+        };
+        let Ok(theirs) = answered else {
             return unavailable();
         };
         if theirs.status.is_client_error() {

@@ -10,6 +10,7 @@
 mod access_token;
 mod directory;
 mod explain;
+mod health;
 mod introspect;
 mod keys;
 mod lend;
@@ -18,6 +19,7 @@ mod pauses;
 mod people;
 mod provider;
 mod record;
+mod requests;
 mod resource;
 mod sign_in;
 mod stored;
@@ -36,10 +38,12 @@ pub use resource::{Base, challenge, endpoint_path};
 pub use sign_in::{Arrival, Departure, SignIn, SignInError};
 pub(super) use {
     lend::has_path as is_authorization_server_path,
+    provider::Provider,
+    requests::REFRESH_WAIT,
     resource::is_endpoint,
-    sign_in::Returned,
+    sign_in::{Lasting, Returned},
     strangers::Strangers,
-    vouching::{ClaimSources, Issued, Occasion, REFRESH_WAIT, VouchError},
+    vouching::{ClaimSources, Issued, Occasion, VouchError},
 };
 
 use crate::{
@@ -61,7 +65,6 @@ use proto::{
     limit::HashKey,
     oauth::ACCESS_PREFIX,
 };
-use provider::Provider;
 use std::{
     collections::HashMap,
     net::IpAddr,
@@ -292,7 +295,7 @@ impl Identities {
         providers.map(|provider| provider.status()).collect()
     }
 
-    fn provider(&self, issuer: &Arc<Issuer>) -> Arc<Provider> {
+    pub(super) fn provider(&self, issuer: &Arc<Issuer>) -> Arc<Provider> {
         let mut providers = lock(&self.providers);
         let entry = providers.entry(issuer.name.clone());
         entry
@@ -352,6 +355,7 @@ fn identity(
         is_withdrawn,
         sign_in: SignInTag::of_provider(claims.issued_ms(), accepted.expires_ms),
         standing: Mutex::default(),
+        challenge: Mutex::default(),
     }
 }
 

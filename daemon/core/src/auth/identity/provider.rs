@@ -1,21 +1,24 @@
 //! One issuer as this node knows it: its metadata and keys, and when they are fetched again.
+//! `requests` has what is sent to its endpoints.
 
 use super::{
     TokenError,
+    health::ProviderHealth,
     keys::{KEYS_MAX, KeySet, Signature},
     pauses::{Cause, Fetch, FetchPauses, QUIET},
     stored::Stored,
 };
 use crate::{
     auth::oauth::{
-        ClientCredentials, ClientProof, Metadata, Parameters,
+        Metadata,
         metadata::{FirstDocument, NoDocument},
     },
     base::{
         clock,
         tasks::spawn,
-        view::{Issuer, KeySource, OAuthClient},
+        view::{Issuer, KeySource},
     },
+    lock,
     net::{fetch::Fetcher, http_io::Response},
 };
 use bytes::Bytes;
@@ -28,7 +31,7 @@ use proto::{
 use serde_json::Value;
 use std::{
     path::PathBuf,
-    sync::{Arc, atomic::AtomicBool},
+    sync::{Arc, Mutex, atomic::AtomicBool},
     time::{Duration, Instant},
 };
 use tokio::{sync::watch, time::timeout};
@@ -41,7 +44,7 @@ const FETCH_WAIT: Duration = Duration::from_secs(2);
 /// minutes.
 const BACKDATING_MS: u64 = 300_000 + LEEWAY_MS;
 /// How long keys are used before they are fetched again: at least, without `Cache-Control`, and at most.
-const RENEWAL: [Duration; 3] = [
+pub(super) const RENEWAL: [Duration; 3] = [
     Duration::from_secs(300),
     Duration::from_secs(3_600),
     Duration::from_secs(86_400),
@@ -70,8 +73,11 @@ struct State {
     withdrawn: Vec<String>,
 }
 
-pub(super) struct Provider {
+pub(in crate::auth) struct Provider {
     pub(super) issuer: Arc<Issuer>,
+    pub(super) health: Mutex<ProviderHealth>,
+    /// The metadata of an issuer whose keys do not come by them, and when they were fetched.
+    pub(super) discovered: Mutex<Option<(Arc<Metadata>, Instant)>>,
     file: Option<PathBuf>,
     state: watch::Sender<State>,
 }
@@ -108,6 +114,8 @@ impl Provider {
         };
         Self {
             issuer,
+            health: Mutex::default(),
+            discovered: Mutex::default(),
             file,
             state: watch::Sender::new(state),
         }
@@ -207,44 +215,6 @@ impl Provider {
         metadata.ok_or_else(|| self.why_not_fetched())
     }
 
-    /// Sends a form to one of the endpoints that the metadata names.
-    pub(super) async fn post(
-        self: &Arc<Self>,
-        endpoint: &'static str,
-        client: &OAuthClient,
-        form: Parameters,
-    ) -> Result<Response<Bytes>, String> {
-        self.post_within(None, endpoint, client, form).await
-    }
-
-    /// The same, and waits for as long as `wait` says, if that is given.
-    pub(super) async fn post_within(
-        self: &Arc<Self>,
-        wait: Option<Duration>,
-        endpoint: &'static str,
-        client: &OAuthClient,
-        form: Parameters,
-    ) -> Result<Response<Bytes>, String> {
-        let metadata = self.metadata().await?;
-        let url = match endpoint {
-            "introspection_endpoint" => &metadata.introspection_endpoint,
-            "revocation_endpoint" => &metadata.revocation_endpoint,
-            _ => &metadata.token_endpoint,
-        };
-        let missing = || format!("the metadata of {} has no `{endpoint}`", self.issuer.name);
-        let url = url.as_deref().ok_or_else(missing)?;
-        let secret = client.secret.as_ref().map(|secret| secret.as_str());
-        let client = ClientCredentials {
-            id: &client.id,
-            proof: ClientProof::of_secret(secret, metadata.takes_basic()),
-        };
-        let mut fetcher = Fetcher::of_issuer(&self.issuer)?;
-        // Anybody can cause these requests, and a pause that one caller has earned must not shut out the others.
-        fetcher.pauses = false;
-        fetcher.wait = wait.unwrap_or(fetcher.wait);
-        client.post(&fetcher, url, form).await
-    }
-
     fn why_not_fetched(&self) -> String {
         let (state, issuer) = (self.state.borrow(), &self.issuer.name);
         match &state.problem {
@@ -265,11 +235,12 @@ impl Provider {
             KeySource::Json(_) if published.keys.count() == 0 => Some(NO_KEY.to_owned()),
             _ => super::lend::obstacle(&self.issuer, &published.metadata).map(str::to_owned),
         });
+        let failing = lock(&self.health).problem(clock::instant());
         IssuerStatus {
             issuer: self.issuer.name.to_string(),
             keys: published.map_or(0, |published| published.keys.count()),
             age_s: fetched_ms.map(|fetched_ms| now_ms.saturating_sub(fetched_ms) / 1_000),
-            problem: state.problem.clone().or(unusable),
+            problem: state.problem.clone().or(unusable).or(failing),
         }
     }
 

@@ -9,7 +9,7 @@ use super::{
     vouching::{ClaimSources, Issued, Occasion, VouchError},
 };
 use crate::{
-    auth::oauth::{Habits, Metadata, OFFLINE, Parameters},
+    auth::oauth::{Habits, Metadata, OFFLINE, Parameters, may_concern_scope},
     base::{
         clock,
         hash::sha256,
@@ -37,9 +37,12 @@ const CARRIED_BYTES_MAX: usize = 2_000;
 const FINISHED_MAX: usize = 4_096;
 /// Most codes that wait for the provider at once.
 const OPEN_MAX: usize = 64;
-/// Asked for beside `openid` where the provider lists them: they bring a person's names, their
-/// groups, and a refresh token.
-const USUAL_SCOPES: [&str; 4] = ["profile", "email", "groups", OFFLINE];
+/// Asked for beside `openid` where the provider lists them: they bring a person's names and their
+/// groups.
+const USUAL_SCOPES: [&str; 3] = ["profile", "email", "groups"];
+
+const NAME_SCOPES: &str =
+    ". The gateway's operator can list the scopes to ask for in `auth.oauth_params.scope`";
 
 type Seed = [u8; SEED_BYTES];
 
@@ -50,6 +53,17 @@ pub struct SignIn<'a> {
     provider: Arc<Provider>,
     client: &'a OAuthClient,
     redirect_uri: &'a str,
+}
+
+/// What a client's sign-in asks for beside the person's identity. It needs a refresh token too.
+#[derive(Clone, Copy)]
+pub(in crate::auth) struct Lasting<'a> {
+    /// Further scopes, with spaces between them.
+    pub scope: &'a str,
+    /// The provider has just refused this sign-in for `offline_access`, which it does not list.
+    pub is_offline_refused: bool,
+    /// The `claims` with which the provider has refused an exchange of this person.
+    pub claims: Option<&'a str>,
 }
 
 /// Where to send the browser, with 303.
@@ -97,6 +111,14 @@ pub enum SignInError {
     Stale,
     #[error("The sign-in was refused: {0}")]
     Refused(String),
+    /// The provider has sent an error in the place of a code or of tokens. With `carried`, a
+    /// client's sign-in can ask again for less.
+    #[error("The sign-in was refused: the provider says {said}{}", if *may_concern_scope { NAME_SCOPES } else { "" })]
+    Declined {
+        said: String,
+        may_concern_scope: bool,
+        carried: String,
+    },
     #[error("The identity provider cannot be asked now: {0}")]
     Unavailable(String),
     #[error("The gateway cannot store your sign-in now, so try again in a minute: {0}")]
@@ -104,13 +126,23 @@ pub enum SignInError {
 }
 
 impl SignInError {
+    fn declined(error: &str, description: &str, carried: String) -> Self {
+        let mut texts = [description, error].into_iter();
+        Self::Declined {
+            said: quoted(texts.find(|text| !text.is_empty()).unwrap_or("nothing")),
+            may_concern_scope: may_concern_scope(error, description)
+                || error == "invalid_request" && description.is_empty(),
+            carried,
+        }
+    }
+
     /// That of the page which says so.
     pub fn status(&self) -> http::StatusCode {
         match self {
             Self::NotConfigured | Self::Unavailable(_) | Self::Ledger(_) => {
                 http::StatusCode::SERVICE_UNAVAILABLE
             }
-            Self::Stale | Self::Refused(_) => http::StatusCode::FORBIDDEN,
+            Self::Stale | Self::Refused(_) | Self::Declined { .. } => http::StatusCode::FORBIDDEN,
         }
     }
 }
@@ -165,19 +197,29 @@ impl<'a> SignIn<'a> {
         self.depart(carried, None).await
     }
 
-    /// Also asks for these scopes, and for a refresh token.
+    /// Begins the sign-in of a client.
     pub(in crate::auth) async fn begin_lasting(
         &self,
         carried: &str,
-        scopes: &[&str],
+        lasting: Lasting<'_>,
     ) -> Result<Departure, SignInError> {
-        self.depart(carried, Some(scopes)).await
+        self.depart(carried, Some(lasting)).await
+    }
+
+    /// The `scope` with which [`Self::begin_lasting`] sends a browser to the provider.
+    pub(in crate::auth) async fn scope_of(
+        &self,
+        lasting: Lasting<'_>,
+    ) -> Result<String, SignInError> {
+        let metadata = self.provider.metadata().await;
+        let metadata = metadata.map_err(SignInError::Unavailable)?;
+        Ok(self.scopes(&metadata, Some(lasting)).join(" "))
     }
 
     async fn depart(
         &self,
         carried: &str,
-        lasting: Option<&[&str]>,
+        lasting: Option<Lasting<'_>>,
     ) -> Result<Departure, SignInError> {
         if carried.len() > CARRIED_BYTES_MAX {
             return Err(SignInError::Refused(
@@ -216,6 +258,7 @@ impl<'a> SignIn<'a> {
         )
         .with(offline)
         .with(issuer.params.iter())
+        .with(lasting.and_then(|lasting| Some(("claims", lasting.claims?))))
         .with([("scope", &*scopes.join(" ")), ("nonce", &nonce)]);
         let until_ms = now_ms + LIFE_S * 1_000;
         let plain = [&seed[..], &until_ms.to_le_bytes(), carried.as_bytes()].concat();
@@ -227,10 +270,10 @@ impl<'a> SignIn<'a> {
     }
 
     /// `oauth_params.scope` takes the place of the usual scopes, unless it is for the lent client.
-    fn scopes<'s>(&'s self, metadata: &Metadata, lasting: Option<&[&'s str]>) -> Vec<&'s str> {
+    fn scopes<'s>(&'s self, metadata: &Metadata, lasting: Option<Lasting<'s>>) -> Vec<&'s str> {
         let issuer = &self.provider.issuer;
         let written = issuer.params.get("scope").filter(|_| issuer.lent.is_none());
-        let usual = match (written, &metadata.scopes_supported) {
+        let mut usual = match (written, &metadata.scopes_supported) {
             (Some(written), _) => written.split_ascii_whitespace().collect(),
             (None, None) => vec!["profile", "email"],
             (None, Some(_)) => USUAL_SCOPES
@@ -238,11 +281,16 @@ impl<'a> SignIn<'a> {
                 .filter(|scope| metadata.has_scope(scope))
                 .collect(),
         };
+        // A provider need not list all its scopes. Without this one, the refreshes of some repeat
+        // the browser's session, and so never show that an account has been disabled.
+        let is_refused = Habits::of(&issuer.name, issuer.provider).refuses_offline_scope
+            || lasting.is_some_and(|lasting| lasting.is_offline_refused);
+        if written.is_none() && (metadata.has_scope(OFFLINE) || !is_refused) {
+            usual.push(OFFLINE);
+        }
+        let further = lasting.map_or("", |lasting| lasting.scope);
         let mut scopes = vec!["openid"];
-        for scope in usual
-            .into_iter()
-            .chain(lasting.unwrap_or_default().iter().copied())
-        {
+        for scope in usual.into_iter().chain(further.split_ascii_whitespace()) {
             // A page keeps no refresh token, and at Dex a new one would replace that of the
             // clients.
             if !scopes.contains(&scope) && (scope != OFFLINE || lasting.is_some()) {
@@ -290,13 +338,9 @@ impl<'a> SignIn<'a> {
             )));
         }
         let Some(code) = answer.get("code") else {
-            let said = answer.get("error_description").or(answer.get("error"));
-            let said = quoted(said.unwrap_or("nothing"));
-            let mut why = format!("the provider says {said}");
-            if answer.get("error") == Some("invalid_scope") {
-                why += ". The gateway's operator can list the scopes to ask for in `auth.oauth_params.scope`";
-            }
-            return Err(SignInError::Refused(why));
+            let [error, description] =
+                ["error", "error_description"].map(|name| answer.get(name).unwrap_or_default());
+            return Err(SignInError::declined(error, description, carried));
         };
         let finished = &self.identities.finished;
         let busy = || SignInError::Unavailable("too many sign-ins wait for it".into());
@@ -309,7 +353,7 @@ impl<'a> SignIn<'a> {
         if !finished.is_first(&seed) {
             return Err(SignInError::Stale);
         }
-        let issued = self.redeem(code, &seed).await;
+        let issued = self.redeem(code, &seed, &carried).await;
         Ok(Returned {
             issued: issued.inspect_err(|_| strangers.count(source))?,
             nonce: derived("nonce", &seed),
@@ -342,7 +386,7 @@ impl<'a> SignIn<'a> {
     }
 
     /// The tokens for a code, with an ID token among them.
-    async fn redeem(&self, code: &str, seed: &Seed) -> Result<Issued, SignInError> {
+    async fn redeem(&self, code: &str, seed: &Seed, carried: &str) -> Result<Issued, SignInError> {
         let verifier = derived("verifier", seed);
         let resource = self
             .provider
@@ -353,15 +397,15 @@ impl<'a> SignIn<'a> {
         let form = Parameters::with_code(code, self.redirect_uri, &verifier)
             .with([("resource", resource)]);
         let asked_ms = self.identities.directory.now_ms();
-        let reply = self
-            .provider
-            .post("token_endpoint", self.client, form)
-            .await;
+        let reply = self.provider.redeem(self.client, form).await;
         let reply = reply.map_err(SignInError::Unavailable)?;
         let body: Value = serde_json::from_slice(&reply.body).unwrap_or_default();
         match (body["id_token"].as_str(), body["error"].as_str()) {
             (Some(_), _) if reply.status.is_success() => Ok(Issued::read(&body, asked_ms)),
             (_, Some("invalid_grant")) => Err(SignInError::Stale),
+            (_, Some(error @ "invalid_scope")) => {
+                Err(SignInError::declined(error, "", carried.to_owned()))
+            }
             (_, Some(error)) => Err(SignInError::Refused(format!(
                 "the provider says {}: the gateway's operator must check `auth.client_id` and `auth.client_secret`",
                 quoted(error)

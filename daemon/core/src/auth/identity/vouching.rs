@@ -13,31 +13,24 @@
 //! `invalid_client`, `unauthorized_client`, `temporarily_unavailable` and `server_error`. Any other
 //! reply, and every 429 or 5xx, counts as an outage.
 
-use super::{Identities, Sighting, TokenError, provider::Provider};
+use super::{
+    Identities, Sighting, TokenError,
+    provider::Provider,
+    requests::{complaint, is_refusal},
+};
 use crate::{
-    auth::oauth::{Habits, Parameters},
+    auth::oauth::Habits,
     base::{
         clock,
         view::{Hidden, Identity, Issuer, OAuthClient, SignInTag, View},
     },
-    net::{
-        fetch::{self, Fetcher},
-        http_io::Response,
-    },
+    net::{fetch, http_io::Response},
 };
 use bytes::Bytes;
-use proto::{
-    http1::FieldName,
-    identity::{Accepted, Claims, Jwt, Refusal, quoted},
-    oauth::is_lasting_refusal,
-};
+use proto::identity::{Accepted, Claims, Jwt, Refusal};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use std::{sync::Arc, time::Duration};
-
-/// How long the answer to a refresh token is waited for. Giving up ends the sign-in if the provider
-/// has spent the token.
-pub(in crate::auth) const REFRESH_WAIT: Duration = Duration::from_secs(20);
+use std::sync::Arc;
 
 const WITHOUT_USERINFO: &str = ". If each sign-in and refresh brings an ID token with all claims, the gateway's operator can set `auth.userinfo: false`";
 
@@ -131,16 +124,8 @@ impl From<TokenError> for VouchError {
 
 /// The error for a reply that has not brought what was asked for.
 fn failure(endpoint: &str, reply: &Response<Bytes>) -> VouchError {
-    let body = fetch::json(reply);
-    let said = body["error_description"]
-        .as_str()
-        .or(body["error"].as_str());
-    let said = said
-        .map(|text| format!(": {}", quoted(text)))
-        .unwrap_or_default();
-    let why = format!("its {endpoint} endpoint answers {}{said}", reply.status);
-    let challenge = reply.headers.get(FieldName::WwwAuthenticate);
-    if is_lasting_refusal(reply.status.as_u16(), challenge, &reply.body) {
+    let why = complaint(endpoint, reply);
+    if is_refusal(reply) {
         VouchError::Refused(why)
     } else {
         VouchError::Unavailable(why)
@@ -222,9 +207,7 @@ async fn userinfo(
         .filter(|token| token.0.bytes().all(|byte| byte.is_ascii_graphic()));
     let token =
         token.ok_or_else(|| unavailable("it has issued no token for its userinfo endpoint"))?;
-    let mut fetcher = Fetcher::of_issuer(issuer).map_err(VouchError::Unavailable)?;
-    fetcher.pauses = false;
-    let reply = fetcher.get_with(url, &token.0).await;
+    let reply = provider.userinfo(url, &token.0).await;
     let reply = reply.map_err(VouchError::Unavailable)?;
     if !reply.status.is_success() {
         return Err(failure("userinfo", &reply));
@@ -390,26 +373,19 @@ impl Identities {
         Some(super::person_key(&issuer.name, &read.ok()?.1.subject))
     }
 
-    /// Spends a refresh token of the provider.
+    /// Spends a refresh token of the provider, which was granted with this `scope`.
     pub(in crate::auth) async fn refresh(
         &self,
         issuer: &Arc<Issuer>,
         token: &Hidden,
+        scope: &str,
     ) -> Result<Issued, VouchError> {
         let client = issuer.client.as_ref();
         let client =
             client.ok_or_else(|| VouchError::Refused("`auth.client_id` is gone".into()))?;
-        let form = Parameters::of([
-            ("grant_type", "refresh_token"),
-            ("refresh_token", &token.0),
-            (
-                "resource",
-                issuer.params.get("resource").unwrap_or_default(),
-            ),
-        ]);
         let provider = self.provider(issuer);
         let asked_ms = self.directory.now_ms();
-        let reply = provider.post_within(Some(REFRESH_WAIT), "token_endpoint", client, form);
+        let reply = provider.refresh(client, &token.0, scope);
         let reply = reply.await.map_err(VouchError::Unavailable)?;
         let body = fetch::json(&reply);
         let has_token = body["access_token"].is_string() || body["id_token"].is_string();
@@ -425,11 +401,7 @@ impl Identities {
         let Some(client) = &issuer.client else {
             return false;
         };
-        let form = Parameters::of([("token", &*token.0), ("token_type_hint", "refresh_token")]);
-        let reply = self
-            .provider(issuer)
-            .post("revocation_endpoint", client, form)
-            .await;
+        let reply = self.provider(issuer).revoke(client, &token.0).await;
         reply.is_ok_and(|reply| reply.status.is_success() && fetch::json(&reply)["error"].is_null())
     }
 }

@@ -16,6 +16,9 @@ pub struct Habits {
     /// Its issuers with this in their path refuse the parameter `resource`.
     refuses_resource_at: Option<&'static str>,
     pub refuses_consent_prompt: bool,
+    /// It may end a sign-in that asks for `offline_access` at a page of its own, from which the
+    /// browser does not come back.
+    pub refuses_offline_scope: bool,
     /// What an authorization request needs for a refresh token.
     pub offline_parameters: &'static [(&'static str, &'static str)],
     /// A redirect URI on loopback must have the host `localhost`.
@@ -30,6 +33,8 @@ pub struct Habits {
     pub has_needless_userinfo: bool,
     /// It keeps one refresh token for each person and client, and a sign-in replaces that.
     pub keeps_one_refresh_token: bool,
+    /// A program must ask for the scope that is an API's audience with this ending.
+    pub ending_of_programs_scope: Option<&'static str>,
 }
 
 const STANDARD: Habits = Habits {
@@ -39,6 +44,7 @@ const STANDARD: Habits = Habits {
     has_issuer_alias: false,
     refuses_resource_at: None,
     refuses_consent_prompt: false,
+    refuses_offline_scope: false,
     offline_parameters: &[],
     wants_localhost: false,
     assertion_audience: AssertionAudience::Issuer,
@@ -46,6 +52,7 @@ const STANDARD: Habits = Habits {
     exchanges_on_behalf: false,
     has_needless_userinfo: false,
     keeps_one_refresh_token: false,
+    ending_of_programs_scope: None,
 };
 
 const KNOWN: &[Habits] = &[
@@ -68,6 +75,8 @@ const KNOWN: &[Habits] = &[
         ],
         // anthropics/claude-code#13275
         has_unlisted_pkce: true,
+        // mintel/dex-k8s-authenticator#168
+        refuses_offline_scope: true,
         ..STANDARD
     },
     Habits {
@@ -103,6 +112,15 @@ const KNOWN: &[Habits] = &[
         exchanges_on_behalf: true,
         // MicrosoftDocs/entra-docs, docs/identity-platform/userinfo.md
         has_needless_userinfo: true,
+        // MicrosoftDocs/entra-docs, docs/identity-platform/v2-oauth2-client-creds-grant-flow.md
+        ending_of_programs_scope: Some("/.default"),
+        ..STANDARD
+    },
+    Habits {
+        provider: KnownProvider::Gitlab,
+        hosts: &["gitlab.com"],
+        // lukaszraczylo/traefikoidc#61
+        refuses_offline_scope: true,
         ..STANDARD
     },
     Habits {
@@ -110,6 +128,8 @@ const KNOWN: &[Habits] = &[
         hosts: &["accounts.google.com"],
         // PrefectHQ/fastmcp#2438
         offline_parameters: &[("access_type", "offline"), ("prompt", "consent")],
+        // akuity/kargo#3005
+        refuses_offline_scope: true,
         ..STANDARD
     },
     Habits {

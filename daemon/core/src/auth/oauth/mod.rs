@@ -6,11 +6,13 @@
 mod client;
 mod habits;
 pub mod metadata;
+mod refresh;
 pub(super) mod renewals;
 
 pub use client::{ClientCredentials, ClientProof};
 pub use habits::Habits;
 pub use metadata::Metadata;
+pub use refresh::{GRANTED_BYTES_MAX, Refresh, may_concern_scope, scope_of_refresh};
 
 use crate::base::{clock, hash::sha256};
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};

@@ -5,11 +5,12 @@ use super::{
     shared_token::shares_token,
     sign_ins::{Name, SignInRecord, SignIns, VERSION},
     subjects::HeldTokens,
+    trips::Pending,
 };
 use crate::{
     auth::{
         identity::{AccessToken, Arrival, Returned, Sighting, SignInError},
-        oauth::random_text,
+        oauth::{random_text, scope_of_refresh},
     },
     base::{
         clock,
@@ -20,11 +21,8 @@ use proto::{
     identity::{Claims, quoted},
     oauth::{Authorization, ClientList, Rotation},
 };
-use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
-/// Begins what a client's sign-in carries through the provider.
-pub const CARRIED: &str = "{";
 /// How long a code works. The person may connect accounts before it goes to the client.
 const CODE_MS: u64 = 600_000;
 /// The longest life of an access token, and the shortest.
@@ -32,23 +30,6 @@ const ACCESS_S_MAX: u64 = 3_600;
 const ACCESS_S_MIN: u64 = 1;
 /// Most bytes of a token's claims. The token then fits into the 8 KiB that nginx takes for a header.
 const CLAIMS_BYTES_MAX: usize = 4_500;
-
-/// What a person has consented to.
-#[derive(Serialize, Deserialize)]
-pub(super) struct Pending {
-    /// The fingerprint of the client's id.
-    pub client: String,
-    #[serde(default)]
-    pub client_name: Option<String>,
-    pub scope: String,
-    pub asked: Authorization,
-}
-
-impl Pending {
-    pub fn carried(&self) -> String {
-        serde_json::json!(self).to_string()
-    }
-}
 
 /// A sign-in whose code can go to its client.
 pub struct Granted {
@@ -109,13 +90,15 @@ impl Endpoint<'_> {
     }
 
     pub(in crate::auth) async fn grant(self, arrival: &Arrival) -> Result<Granted, SignInError> {
-        let pending = serde_json::from_str(&arrival.carried);
+        let pending = Pending::read(&arrival.carried)?;
+        let asked_scope = self.asked_scope(&pending).await?;
         let Pending {
             client,
             client_name,
             scope,
             asked,
-        } = pending.map_err(|_| SignInError::Stale)?;
+            ..
+        } = pending;
         let issued = &arrival.issued;
         let scope = issued.scope.clone().unwrap_or(scope);
         let now_ms = self.node.now_ms();
@@ -155,6 +138,8 @@ impl Endpoint<'_> {
             },
             life_ms: life_ms(issued.life_s, issued.refresh.is_some()),
             refresh: issued.refresh.clone(),
+            refresh_scope: scope_of_refresh(&asked_scope, issued.scope.as_deref()),
+            challenge: None,
             access_key: String::new(),
             access,
             sources: arrival.sources.clone(),

@@ -125,6 +125,8 @@ impl Endpoint<'_> {
             life_ms: LIFE_MS,
             access,
             refresh: None,
+            refresh_scope: String::new(),
+            challenge: None,
             sources: Default::default(),
             held: Default::default(),
         };

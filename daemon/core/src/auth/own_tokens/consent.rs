@@ -3,11 +3,14 @@
 //! The provider knows only the gateway, and may let the person pass without a question. Without
 //! this page, any link could then sign a stranger's client in as that person.
 
-use super::{Endpoint, Reply, arrival::Pending};
+use super::{
+    Endpoint, Reply,
+    trips::{ChallengeTrip, Pending},
+};
 use crate::{
     auth::{
-        html::{self, SIGN_IN},
-        identity::{SignIn, is_endpoint},
+        html,
+        identity::is_endpoint,
         oauth::{is_same, random_text},
     },
     base::hash::fingerprint,
@@ -92,14 +95,11 @@ impl Endpoint<'_> {
             client_name: client.name,
             scope: scopes.join(" "),
             asked,
+            is_offline_refused: false,
+            challenge: ChallengeTrip::Before,
         };
-        let back = format!("{base}{SIGN_IN}");
-        let departure = async {
-            let sign_in = SignIn::new(&self.node.identities, self.view, &back)?;
-            sign_in.begin_lasting(&pending.carried(), &scopes).await
-        };
-        match departure.await {
-            Ok(departure) => html::redirect(&departure.location, &[&departure.set_cookie]),
+        match self.depart(&pending, None).await {
+            Ok(departure) => departure,
             Err(error) => {
                 self.node.log("a sign-in cannot begin", &error.to_string());
                 html::failure(error.status(), &error.to_string())

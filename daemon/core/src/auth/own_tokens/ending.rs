@@ -272,7 +272,7 @@ impl OwnTokens {
         Ok(last)
     }
 
-    async fn records(
+    pub(super) async fn records(
         &self,
         view: &View,
         person: Option<&str>,

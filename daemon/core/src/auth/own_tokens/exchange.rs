@@ -215,7 +215,7 @@ impl Exchange {
         match answer.await {
             Ok(Ok(_)) => Ok(()),
             Ok(Err(Failure::Unavailable(why))) => Err(why.into()),
-            Ok(Err(_)) | Err(_) => Err(NoSubject::Lacking(
+            Ok(Err(_)) | Err(_) => Err(NoSubject::Ended(
                 "the identity provider no longer renews this sign-in: sign in again".into(),
             )),
         }
@@ -251,6 +251,11 @@ impl Exchange {
                     self.rotate(sign_ins, &mut record, generation);
                     if sign_ins.write(&key, version, Some(&record)).await? {
                         return Ok(Progress::Answered(self.tokens(sign_ins, &record)));
+                    }
+                }
+                Use::Redeem if record.yield_to_challenge(now_ms) => {
+                    if sign_ins.write(&key, version, Some(&record)).await? {
+                        return Err(self.ended(&record, "the provider wants a new sign-in"));
                     }
                 }
                 Use::Redeem => {
@@ -410,7 +415,11 @@ impl Exchange {
         }
         let issued = match shared {
             Some(issued) => issued?,
-            None => identities.refresh(&self.issuer, token).await?,
+            None => {
+                identities
+                    .refresh(&self.issuer, token, &record.refresh_scope)
+                    .await?
+            }
         };
         record.refresh = issued.refresh.clone().or(record.refresh.take());
         record.life_ms = life_ms(issued.life_s, true);

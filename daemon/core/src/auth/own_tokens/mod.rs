@@ -3,7 +3,7 @@
 //!
 //! ```text
 //! /register ─► a client's id, and nothing is stored
-//! /authorize ─► consent ─► the provider ─► arrival: a sign-in in the ledger, and its code
+//! /authorize ─► consent ─► trips to the provider ─► arrival: a sign-in in the ledger, and its code
 //! /token ─► exchange: the code or a refresh token ─► an access token, and the next refresh token
 //!        ─► programs: client credentials ─► the provider's token
 //!        ─► assertions: an ID-JAG ─► a sign-in in the ledger, and an access token
@@ -11,10 +11,12 @@
 //! ```
 //!
 //! `proto::oauth` reads the requests, `sign_ins` keeps the records, and `identity` checks the
-//! access tokens. `subjects` gives `credentials` the provider's tokens of a sign-in.
+//! access tokens. `subjects` gives `credentials` the provider's tokens of a sign-in, and
+//! `challenges` has a client sign in again if the provider wants to see its person.
 
 mod arrival;
 mod assertions;
+mod challenges;
 mod consent;
 mod documents;
 mod ending;
@@ -24,12 +26,14 @@ mod revocation;
 mod shared_token;
 mod sign_ins;
 mod subjects;
+mod trips;
 
 pub use ending::{Ending, LiveSignIn};
 
-pub(super) use arrival::{CARRIED, Granted};
+pub(super) use arrival::Granted;
 pub(super) use consent::CONSENT;
-pub(super) use subjects::NoSubject;
+pub(super) use subjects::{NoSubject, SubjectToken};
+pub(super) use trips::CARRIED;
 
 use crate::{
     auth::identity::{
@@ -69,7 +73,7 @@ type Reply = Response<Bytes>;
 
 /// What a node needs to issue tokens.
 pub struct OwnTokens {
-    identities: Arc<Identities>,
+    pub(super) identities: Arc<Identities>,
     cluster: Handle,
     documents: documents::Documents,
     /// The requests for tokens that are open, and those among them whose address is suspect.
@@ -80,6 +84,8 @@ pub struct OwnTokens {
     revoking: Permits,
     /// Counts the programs that were refused.
     strangers: Strangers,
+    /// Counts the same by a hash of their credentials.
+    wrong_credentials: Attempts<[u8; 32]>,
     unknown_tickets: Attempts<IpAddr>,
     logged: Attempts<&'static str>,
 }
@@ -106,6 +112,7 @@ impl OwnTokens {
             of_assertions: Permits::default(),
             revoking: Permits::default(),
             strangers: Strangers::default(),
+            wrong_credentials: Attempts::default(),
             unknown_tickets: Attempts::default(),
             logged: Attempts::default(),
         })

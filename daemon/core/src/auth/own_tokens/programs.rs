@@ -11,11 +11,12 @@ use crate::{
         },
         oauth::{ClientCredentials, ClientProof, Habits, Parameters},
     },
-    base::view::Issuer,
-    net::fetch::{self, Fetcher},
+    base::{clock, hash::sha256, view::Issuer},
+    net::fetch,
 };
 use http::StatusCode;
 use proto::{
+    http1::FieldName,
     identity::{Resource, quoted},
     oauth::{Form, OAuthError},
 };
@@ -24,6 +25,27 @@ use std::sync::Arc;
 
 /// Most requests that wait for the provider at once.
 const OPEN_MAX: usize = 64;
+/// Most refusals in a minute of one id with one secret. Further requests with those do not reach
+/// the provider, so one outdated program cannot use up the refusals of its whole address.
+const WRONG_MINUTE_MAX: usize = 10;
+
+fn throttled(why: &str) -> Reply {
+    let mut reply = oauth_error(
+        StatusCode::TOO_MANY_REQUESTS,
+        "temporarily_unavailable",
+        why,
+    );
+    reply.headers.insert(FieldName::RetryAfter, "60");
+    reply
+}
+
+/// The `scope` for a program that names none.
+fn usual_scope(issuer: &Issuer, habits: &Habits) -> String {
+    match (habits.ending_of_programs_scope, issuer.audiences.first()) {
+        (Some(ending), Some(audience)) if issuer.scopes.is_empty() => format!("{audience}{ending}"),
+        _ => issuer.scopes.join(" "),
+    }
+}
 
 impl Endpoint<'_> {
     pub(super) async fn admit_program(self, form: &Form<'_>) -> Reply {
@@ -51,9 +73,22 @@ impl Endpoint<'_> {
         let Some(resource) = form.resource(base, is_endpoint) else {
             return refusal(OAuthError::FOREIGN_RESOURCE);
         };
-        let permit = self.node.of_programs.try_take(OPEN_MAX);
-        let Some(_permit) = permit.filter(|_| self.node.strangers.may_ask(self.visit.source))
-        else {
+        let wrong = &self.node.wrong_credentials;
+        let pair = sha256(format!("{id:?}:{secret}").as_bytes());
+        if wrong
+            .blocked(&pair, WRONG_MINUTE_MAX, clock::now())
+            .is_some()
+        {
+            return throttled(
+                "This program was refused again and again: check its id, its secret and its grant",
+            );
+        }
+        if !self.node.strangers.may_ask(self.visit.source) {
+            return throttled(
+                "Too many programs were refused in this minute: the gateway's log names them",
+            );
+        }
+        let Some(_permit) = self.node.of_programs.try_take(OPEN_MAX) else {
             return unavailable();
         };
         let proof = ClientProof::of_secret(Some(secret), is_basic);
@@ -62,6 +97,7 @@ impl Endpoint<'_> {
             Ok(reply) if reply.status.is_success() => reply,
             Ok(reply) => {
                 self.node.strangers.count(self.visit.source);
+                wrong.count(&pair, clock::now());
                 let why = format!("{}: {}", quoted(id), String::from_utf8_lossy(&reply.body));
                 self.node.log("a program is refused", &why);
                 reply
@@ -95,23 +131,18 @@ impl Endpoint<'_> {
         form: &Form<'_>,
         resource: &str,
     ) -> Result<Reply, String> {
-        let metadata = self.node.identities.metadata(issuer).await?;
-        let url = metadata.token_endpoint.as_deref();
-        let url = url.ok_or_else(|| format!("{} names no `token_endpoint`", issuer.name))?;
-        let takes_resource =
-            !Habits::of(&issuer.name, issuer.provider).refuses_resource(&issuer.name);
+        let habits = Habits::of(&issuer.name, issuer.provider);
+        let takes_resource = !habits.refuses_resource(&issuer.name);
         let of_operator = issuer.params.iter();
         let passed = Parameters::of([
             ("grant_type", "client_credentials"),
-            ("scope", &issuer.scopes.join(" ")),
+            ("scope", &usual_scope(issuer, habits)),
             ("resource", if takes_resource { resource } else { "" }),
         ])
         .with(form.pick(&["scope"]))
         .with(of_operator.filter(|(name, _)| matches!(*name, "resource" | "audience")));
-        let mut fetcher = Fetcher::of_issuer(issuer)?;
-        // A pause that one program has earned must not shut out the others.
-        fetcher.pauses = false;
-        let answer = client.post(&fetcher, url, passed).await?;
+        let provider = self.node.identities.provider(issuer);
+        let answer = provider.admit_program(client, passed).await?;
         let body = fetch::json(&answer);
         let is_outage = answer.status.is_server_error() || answer.status == 429;
         let token = match (body["access_token"].as_str(), body["error"].as_str()) {

@@ -84,7 +84,8 @@ impl SignIns<'_> {
             Ok(claimed) => claimed?,
             Err(why) => return Some(Err(VouchError::Unavailable(why))),
         };
-        let issued = identities.refresh(issuer, &token).await;
+        // The token is that of the latest sign-in, whose scopes may not be those of the record.
+        let issued = identities.refresh(issuer, &token, "").await;
         if matches!(issued, Err(VouchError::Refused(_))) {
             // A sign-in that has just replaced the token needs a moment to store the new one.
             sleep(REPLACEMENT_WAIT).await;

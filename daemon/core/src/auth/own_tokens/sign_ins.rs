@@ -5,10 +5,16 @@
 //! #sign-in/<the person's key>/<the sign-in's id, and 16 more random hexadecimal digits>
 //! ```
 
-use super::{OwnTokens, subjects::HeldTokens};
+use super::{
+    OwnTokens,
+    challenges::ProviderChallenge,
+    exchange::{CLAIM_POLL, CLAIM_WAIT},
+    subjects::HeldTokens,
+};
 use crate::{
     auth::identity::{AccessToken, ClaimSources},
     base::{
+        clock,
         hash::fingerprint,
         seal::vault,
         view::{Auth, Hidden, SignInTag, View},
@@ -54,9 +60,14 @@ pub(super) struct SignInRecord {
     pub life_ms: u64,
     /// The provider's refresh token.
     pub refresh: Option<Hidden>,
+    /// The scopes that are asked for with it.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub refresh_scope: String,
     pub sources: ClaimSources,
     #[serde(default, skip_serializing_if = "HeldTokens::is_empty")]
     pub held: HeldTokens,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub challenge: Option<ProviderChallenge>,
 }
 
 /// Tells a sign-in from all others.
@@ -295,6 +306,33 @@ impl OwnTokens {
             cluster: &self.cluster,
             keys: self.identities.token_keys(auth)?,
         })
+    }
+
+    /// Changes a record if it is still there. A refresh that runs is awaited, because it would lose
+    /// the provider's next refresh token if its record changed meanwhile.
+    pub(super) async fn update(
+        &self,
+        view: &View,
+        name: Name,
+        change: impl Fn(&mut SignInRecord),
+    ) -> Result<(), String> {
+        let sign_ins = self.sign_ins(&view.auth)?;
+        let began = clock::instant();
+        while clock::since(began) < CLAIM_WAIT {
+            let Some((stored, version)) = sign_ins.read(&name.key()).await? else {
+                return Ok(());
+            };
+            let mut record = stored.clone();
+            change(&mut record);
+            if self.now_ms() < stored.rotation.claimed_until_ms {
+                tokio::time::sleep(CLAIM_POLL).await;
+            } else if record == stored
+                || sign_ins.write(&name.key(), version, Some(&record)).await?
+            {
+                return Ok(());
+            }
+        }
+        Err("another request has not finished refreshing this sign-in".to_owned())
     }
 
     /// Deletes the sign-ins that are over, and then their ends. One node of a cluster does that.

@@ -12,6 +12,7 @@ use crate::{
         clock,
         view::{Hidden, Identity, OAuthMode, View},
     },
+    lock,
 };
 use proto::identity::{Jwt, TOKEN_BYTES_MAX};
 use serde::{Deserialize, Serialize};
@@ -20,6 +21,9 @@ use tokio::time::sleep;
 
 /// How long an access token is used whose life the provider has not named.
 const UNDATED_MS: u64 = 300_000;
+/// A sign-in is refreshed because of a refused exchange at most once in this time. A person whom
+/// the provider keeps from a server would otherwise cause a refresh with every call.
+const REFUSAL_PAUSE_MS: u64 = 30_000;
 /// Most sign-ins that are tried for a caller who may use any of their person's.
 const TRIED_MAX: usize = 3;
 
@@ -40,10 +44,44 @@ pub(super) struct HeldTokens {
     access: Option<HeldToken>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     id: Option<HeldToken>,
+    /// When the sign-in was last refreshed because the provider had refused one of these.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    refused_ms: Option<u64>,
+}
+
+/// The token that stands for a caller in an exchange.
+#[derive(Clone)]
+pub struct SubjectToken {
+    pub kind: TokenKind,
+    pub token: Hidden,
+    /// The sign-in that holds it. `None`: the caller has sent it.
+    held_by: Option<Name>,
+}
+
+impl SubjectToken {
+    pub fn of_caller(token: Hidden) -> Self {
+        Self {
+            kind: TokenKind::Access,
+            token,
+            held_by: None,
+        }
+    }
+
+    /// Whether a new sign-in of this caller would replace it. A client that has come with an
+    /// assertion borrows the token of another sign-in.
+    pub fn is_replaceable_by(&self, identity: &Identity) -> bool {
+        self.held_by.is_none_or(|name| is_callers(name, identity))
+    }
+}
+
+fn is_callers(name: Name, identity: &Identity) -> bool {
+    identity.sign_in.id == Some(name.id())
 }
 
 /// Why a person's sign-ins give no token. Each has a sentence.
 pub enum NoSubject {
+    /// The caller's own sign-in can give none any more, so their client must sign in again.
+    Ended(String),
     /// The person can mend that, and is told.
     Lacking(String),
     Unavailable(String),
@@ -77,7 +115,10 @@ impl HeldTokens {
             .id_token
             .as_ref()
             .and_then(|token| Jwt::of_provider(&token.0).ok()?.claims.end_ms());
-        let mut next = Self::default();
+        let mut next = Self {
+            refused_ms: self.refused_ms,
+            ..Self::default()
+        };
         for auth in view.servers.values().filter_map(|server| server.auth()) {
             if auth.mode() == Some(OAuthMode::IdJag) {
                 next.id = held(&issued.id_token, id_end_ms.unwrap_or(0)).or(self.id.clone());
@@ -100,22 +141,48 @@ impl HeldTokens {
 }
 
 impl OwnTokens {
-    /// A token of the provider for the caller with this identity.
+    /// A token of the provider for the caller with this identity. If the provider has `refused` the
+    /// one that is held, the sign-in is refreshed first.
     pub(in crate::auth) async fn subject(
         self: &Arc<Self>,
         view: &Arc<View>,
         identity: &Identity,
         kind: TokenKind,
-    ) -> Result<(TokenKind, Hidden), NoSubject> {
+        refused: Option<&Hidden>,
+    ) -> Result<SubjectToken, NoSubject> {
         let sign_ins = self.sign_ins(&view.auth)?;
-        let mut found = Err(NoSubject::Lacking(NO_SIGN_IN.to_owned()));
+        let mut why_not = NO_SIGN_IN.to_owned();
         for name in self.holding(&sign_ins, view, identity, kind).await? {
-            found = self.held_by(name, view, kind).await;
-            if !matches!(found, Err(NoSubject::Lacking(_))) {
-                break;
+            match self.held_by(name, view, kind, refused).await {
+                Ok((kind, token)) => {
+                    let held_by = Some(name);
+                    return Ok(SubjectToken {
+                        kind,
+                        token,
+                        held_by,
+                    });
+                }
+                Err(NoSubject::Lacking(why)) => why_not = why,
+                Err(NoSubject::Ended(why)) if !is_callers(name, identity) => why_not = why,
+                Err(other) => return Err(other),
             }
         }
-        found
+        Err(NoSubject::Lacking(why_not))
+    }
+
+    /// Keeps the `claims` with which the provider has refused a token for the next sign-in.
+    pub(in crate::auth) async fn keep_challenge(
+        &self,
+        view: &View,
+        identity: &Identity,
+        subject: &SubjectToken,
+        claims: Option<&str>,
+    ) -> Result<(), String> {
+        match subject.held_by {
+            Some(name) => self.note_challenge(view, name, claims).await?,
+            None => *lock(&identity.challenge) = claims.map(Box::from),
+        }
+        Ok(())
     }
 
     /// The token of one sign-in. One that has expired is renewed under the claim that a client's
@@ -125,6 +192,7 @@ impl OwnTokens {
         name: Name,
         view: &Arc<View>,
         kind: TokenKind,
+        refused: Option<&Hidden>,
     ) -> Result<(TokenKind, Hidden), NoSubject> {
         let lacking = |why: &str| NoSubject::Lacking(why.to_owned());
         let issuer = view.auth.with_own_tokens();
@@ -142,9 +210,16 @@ impl OwnTokens {
                 continue;
             }
             if let Some(token) = record.held.get(kind, now_ms) {
-                return Ok((kind, token));
+                let refused_ms = record.held.refused_ms;
+                let may_refresh = record.refresh.is_some()
+                    && refused_ms.is_none_or(|at_ms| at_ms + REFUSAL_PAUSE_MS <= now_ms);
+                if Some(&token) != refused || !is_refreshed && !may_refresh {
+                    return Ok((kind, token));
+                }
+                record.held.refused_ms = Some(now_ms);
             }
-            let refresh = record.refresh.clone().ok_or_else(|| lacking(NO_TOKEN))?;
+            let ended = || NoSubject::Ended(NO_TOKEN.to_owned());
+            let refresh = record.refresh.clone().ok_or_else(ended)?;
             match (is_refreshed, kind) {
                 // A provider may take its refresh token in the place of an ID token.
                 (true, TokenKind::Id) => return Ok((TokenKind::Refresh, refresh)),

@@ -139,10 +139,14 @@ impl<'a> Portal<'a> {
         let arrived = async {
             let sign_in = SignIn::new(self.identities, self.view, &back)?;
             let cookies = self.visit.cookies();
-            let returned = sign_in
-                .take_answer(&self.visit.query, &cookies, self.visit.source)
-                .await?;
+            let answer = sign_in.take_answer(&self.visit.query, &cookies, self.visit.source);
             let endpoint = self.own_tokens.endpoint(self.view, self.visit);
+            let returned = match (answer.await, endpoint) {
+                (Err(error), Some(endpoint)) => {
+                    return Ok(Some((endpoint.recover(error).await?, None)));
+                }
+                (answer, _) => answer?,
+            };
             if let Some(endpoint) = endpoint {
                 endpoint.note_token(&returned).await;
             }
@@ -153,7 +157,11 @@ impl<'a> Portal<'a> {
             if !arrival.carried.starts_with(CARRIED) {
                 return Ok(page::serve_after(self.visitors(), Some(&arrival)).await);
             }
-            let granted = endpoint.ok_or(SignInError::Stale)?.grant(&arrival).await?;
+            let endpoint = endpoint.ok_or(SignInError::Stale)?;
+            if let Some(departure) = endpoint.carry_challenge(&arrival).await? {
+                return Ok(Some((departure, None)));
+            }
+            let granted = endpoint.grant(&arrival).await?;
             let change = ConnectionChange::sign_in(&granted.identity, &granted.client);
             Ok(Some((
                 self.hand_over(&arrival, &granted).await?,

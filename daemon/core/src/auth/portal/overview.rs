@@ -121,7 +121,9 @@ impl<'a> Portal<'a> {
             );
             let state = match tried.await {
                 Ok(Ok(())) => "Connected by your sign-in".to_owned(),
-                Ok(Err(Problem::Refused(why))) => format!("Not connected: {why}"),
+                Ok(Err(Problem::Refused(why) | Problem::SignInNeeded(why))) => {
+                    format!("Not connected: {why}")
+                }
                 Ok(Err(_)) | Err(_) => "Your account cannot be checked now".to_owned(),
             };
             (name, state)

@@ -36,6 +36,7 @@ pub enum KnownProvider {
     Dex,
     Dropbox,
     Entra,
+    Gitlab,
     Google,
     Meta,
     Okta,

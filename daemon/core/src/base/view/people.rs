@@ -41,6 +41,9 @@ pub struct Identity {
     pub is_withdrawn: Arc<AtomicBool>,
     pub sign_in: SignInTag,
     pub standing: Mutex<Option<Arc<Standing>>>,
+    /// The `claims` with which the provider has refused to exchange this token of its own. The
+    /// client gets them in its 401, since it signs in there without the gateway.
+    pub challenge: Mutex<Option<Box<str>>>,
 }
 
 /// How a token compares with the grants of one view.
@@ -363,7 +366,8 @@ impl View {
                 lacks_scope = true;
                 continue;
             }
-            // A later grant may allow more, so it does not stand in for one that cannot be used here.
+            // A later grant may allow more, so it does not stand in for one that cannot be used
+            // here.
             let is_bound = server.is_none_or(|server| grant.servers.contains_key(server));
             return match is_bound && !(grant.barred && server.is_some()) {
                 true => Ok(grant),

@@ -4,19 +4,22 @@ use super::{Attempt, NotExecuted, hold};
 use crate::{
     base::{
         drain::{Drain, Phase},
-        heap::boxed,
+        heap::{boxed, rarely},
         tasks::spawn_local,
     },
     gateway::{
+        caller::person,
         decide::Admitted,
-        exchange::Decision,
-        reply::relay::relay,
+        exchange::{Decision, Exchange},
+        reply::{body::ResponseBody, relay::relay},
         request::{
+            error::LocalReply,
             life::{CallState, Ending},
             record::Recorder,
         },
         send::forward::{Forwarded, forward},
     },
+    net::http_io::Response,
 };
 use http::StatusCode;
 use std::{
@@ -45,6 +48,7 @@ pub(super) fn exchange<F: FnOnce() + 'static>(
         match forwarded {
             Forwarded::Reply(reply) => Ok(pin!(relay(reply, exchange)).await),
             Forwarded::Local(reply) => Ok(exchange.respond_locally(reply)),
+            Forwarded::SignInNeeded(reply) => Ok(rarely(|| demand_sign_in(exchange, reply)).await),
             Forwarded::Interrupted(ending) => Ok(exchange.interrupted(ending)),
             Forwarded::Cancelled => {
                 let response = hold::cancelled();
@@ -66,6 +70,17 @@ pub(super) fn exchange<F: FnOnce() + 'static>(
         exchanging: Some(boxed(exchanging).into()),
         decision,
     }
+}
+
+/// Ends a call with a 401 that leads its client to a new sign-in, and not only to a refresh.
+async fn demand_sign_in(exchange: Exchange, reply: LocalReply) -> Response<ResponseBody> {
+    let decision = exchange.decision.clone();
+    let shared = decision.shared();
+    let (Some(view), Some(caller)) = (shared.views.load(), &decision.caller.person) else {
+        return exchange.respond_locally(reply);
+    };
+    shared.own_tokens.announce_challenge(&view, caller).await;
+    person::challenged_caller(&view, &decision.caller, exchange.reject(reply))
 }
 
 /// A future that a task of the worker takes over when it is dropped before its end.

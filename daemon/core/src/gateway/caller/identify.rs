@@ -198,21 +198,7 @@ pub async fn again(
 
 /// A reply of the gateway to a caller who was identified. A token may have expired since.
 pub fn respond_to(context: &RequestContext, reply: LocalReply) -> Response<ResponseBody> {
-    let caller = &context.caller;
-    let Some(person) = caller
-        .person
-        .as_ref()
-        .filter(|_| person::needs_challenge(&reply))
-    else {
-        return respond(reply);
-    };
-    let asked = ChallengedRequest {
-        base: &person.base,
-        path: &caller.path(),
-        endpoint: &caller.server,
-        identity: Some(&*person.identity),
-    };
-    person::challenged(&context.view, &asked, reply)
+    person::challenged_caller(&context.view, &context.caller, reply)
 }
 
 /// The caller behind a token that is no grant's.

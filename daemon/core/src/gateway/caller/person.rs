@@ -14,14 +14,17 @@ use crate::{
     gateway::{
         reply::body::{ResponseBody, respond},
         request::{
+            access::Caller,
             context::ConnectionInfo,
             error::{self, LocalReply, Rejection},
             headers,
             state::SharedState,
         },
     },
+    lock,
     net::http_io::Response,
 };
+use base64::{Engine as _, engine::general_purpose::STANDARD};
 use http::Uri;
 use proto::{
     grant::TOKEN_PREFIX,
@@ -188,6 +191,26 @@ pub struct ChallengedRequest<'a> {
     pub identity: Option<&'a Identity>,
 }
 
+/// A reply to a caller who was identified, with a challenge if a new sign-in would help them.
+pub fn challenged_caller(
+    view: &View,
+    caller: &Caller,
+    reply: LocalReply,
+) -> Response<ResponseBody> {
+    match &caller.person {
+        Some(person) if needs_challenge(&reply) => {
+            let asked = ChallengedRequest {
+                base: &person.base,
+                path: &caller.path(),
+                endpoint: &caller.server,
+                identity: Some(&*person.identity),
+            };
+            challenged(view, &asked, reply)
+        }
+        Some(_) | None => respond(reply),
+    }
+}
+
 /// A rejection with the challenge that leads to the issuer.
 pub fn challenged(
     view: &View,
@@ -217,10 +240,17 @@ pub fn challenged(
             .filter(|scope| !scopes.contains(scope));
         scopes.extend(lacking);
     }
-    let (value, mut response) = (
-        challenge(asked.base, asked.path, code, &scopes),
-        respond(reply),
-    );
+    // This is the form in which Entra has an API pass a challenge on (`claims-challenge.md`).
+    let mut claims = String::new();
+    if reply.label == error::SIGN_IN_NEEDED.label
+        && let Some(identity) = asked.identity
+        && let Some(wanted) = &*lock(&identity.challenge)
+    {
+        code = Some("insufficient_claims");
+        claims = format!(", claims=\"{}\"", STANDARD.encode(&**wanted));
+    }
+    let value = challenge(asked.base, asked.path, code, &scopes) + &claims;
+    let mut response = respond(reply);
     response.headers.insert(FieldName::WwwAuthenticate, &value);
     response
 }

@@ -147,6 +147,7 @@ mod rows {
     // Tokens of an issuer.
     pub const SIGN_IN: Rejection = challenging("token_missing", "Sign in as the header WWW-Authenticate says, or send a grant's token as `Authorization: Bearer tg_…`");
     pub const TOKEN_INVALID: Rejection = challenging("token_invalid", "The token is not accepted: sign in again. If that does not help, the gateway's log says why");
+    pub const SIGN_IN_NEEDED: Rejection = challenging("sign_in_needed", "The identity provider wants a new sign-in");
     pub const TOKEN_ENDED: Rejection = challenging("token_expired", "The token has expired: renew it, or sign in again");
     pub const SIGNED_OUT: Rejection = challenging("signed_out", "This sign-in has been ended: sign in again");
     pub const SCOPE: Rejection = refuse(S::FORBIDDEN, RPC_GATEWAY, "insufficient_scope", "The token lacks a scope: sign in again with those that the header WWW-Authenticate names");
@@ -290,6 +291,16 @@ impl Rejection {
             side: self.side,
             bound: self.bound,
         }
+    }
+
+    /// With the reason why the caller's token was not exchanged for one of their server.
+    #[cold]
+    pub fn not_in_your_name(&self, error: &upstream::Error, id: Option<&[u8]>) -> LocalReply {
+        let why = format!(
+            "The gateway cannot call this server in your name: {}",
+            error.detail
+        );
+        self.explain(id, &why)
     }
 
     /// With another time to wait.
@@ -448,13 +459,7 @@ impl LocalReply {
             ErrorKind::DuplicateId => DUPLICATE_ID.reply(id),
             ErrorKind::Credentials => CREDENTIALS.reply(id),
             ErrorKind::OAuth => OAUTH.reply(id),
-            ErrorKind::ExchangeRefused => {
-                let why = format!(
-                    "The gateway cannot call this server in your name: {}",
-                    error.detail
-                );
-                OAUTH.explain(id, &why)
-            }
+            ErrorKind::NotExchanged | ErrorKind::SignInNeeded => OAUTH.not_in_your_name(error, id),
             ErrorKind::NotConnected => NOT_CONNECTED.reply(id),
             ErrorKind::Busy {
                 is_throttling,

@@ -76,8 +76,14 @@ pub fn must_connect(caller: &Caller) -> bool {
 async fn since_ms(shared: &SharedState, target: &HttpTarget) -> Option<u64> {
     match shared.credentials.present(target).await {
         Ok(presented) => Some(presented.since_ms),
-        Err(Problem::Failed(_) | Problem::Refused(_) | Problem::NoVaultKey) => Some(0),
         Err(Problem::NotConnected(_)) => None,
+        Err(
+            Problem::Failed(_)
+            | Problem::Refused(_)
+            | Problem::SignInNeeded(_)
+            | Problem::ProviderDown(_)
+            | Problem::NoVaultKey,
+        ) => Some(0),
     }
 }
 

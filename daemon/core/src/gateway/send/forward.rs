@@ -50,6 +50,8 @@ const LOG: &str = "daemon::gateway::forward";
 pub enum Forwarded {
     Reply(Reply),
     Local(LocalReply),
+    /// The gateway's 401, since the identity provider wants to see the caller again.
+    SignInNeeded(LocalReply),
     /// The call was cut, or its client has left, before the reply began.
     Interrupted(Ending),
     /// Nothing was executed, and the message has another route now.
@@ -117,6 +119,13 @@ fn settle(failure: Failure, exchange: &mut Exchange) -> Forwarded {
         {
             (error.outcome(), Forwarded::NotExecuted)
         }
+        Failure::Server(error)
+            if error.kind == ErrorKind::SignInNeeded && is_callers_choice(&exchange.decision) =>
+        {
+            let reply = error::SIGN_IN_NEEDED.not_in_your_name(&error, id.as_deref());
+            exchange.recorder.explain(reply.label, &error.detail);
+            (error.outcome(), Forwarded::SignInNeeded(reply))
+        }
         Failure::Server(mut error) => {
             name_running_process(&mut error, &exchange.decision);
             is_late = error.kind == ErrorKind::Timeout && !error.unsent;
@@ -149,6 +158,12 @@ fn settle(failure: Failure, exchange: &mut Exchange) -> Forwarded {
     }
     exchange.recorder.settle(outcome);
     forwarded
+}
+
+/// Whether the caller has turned to this very server. A list at an endpoint for several servers
+/// asks them all, and one server's wish for a new sign-in must not keep a person from the others.
+fn is_callers_choice(decision: &Decision) -> bool {
+    !decision.caller.is_member || decision.calls_tool
 }
 
 /// A command that does not start may be one that can run only once, such as `docker run --name`.

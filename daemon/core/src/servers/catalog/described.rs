@@ -255,7 +255,10 @@ fn advice(server: &Server, error: &Error) -> String {
     let reason = reason(error.kind.label(), &error.detail);
     let is_command = matches!(server.transport, Transport::Stdio(_));
     let advice = match error.kind {
-        ErrorKind::OAuth | ErrorKind::ExchangeRefused | ErrorKind::NotConnected => {
+        ErrorKind::OAuth
+        | ErrorKind::NotExchanged
+        | ErrorKind::SignInNeeded
+        | ErrorKind::NotConnected => {
             return error.detail.clone();
         }
         ErrorKind::StreamRejected => return reason,

@@ -457,7 +457,9 @@ pub enum ErrorKind {
     /// The server needs an OAuth token, and there is no good one.
     OAuth,
     /// The caller gets no token in exchange for theirs, and may read the detail.
-    ExchangeRefused,
+    NotExchanged,
+    /// The same, but the caller would get one after a new sign-in at the identity provider.
+    SignInNeeded,
     /// Whoever calls must sign in, or enter a key.
     NotConnected,
     /// The server answered a POST with the stream of HTTP+SSE.
@@ -503,7 +505,14 @@ impl ErrorKind {
 
     /// Whether the server lacks a good credential. It has executed nothing then.
     pub fn is_of_credentials(self) -> bool {
-        matches!(self, Self::Credentials | Self::OAuth | Self::NotConnected)
+        matches!(
+            self,
+            Self::Credentials
+                | Self::OAuth
+                | Self::NotExchanged
+                | Self::SignInNeeded
+                | Self::NotConnected
+        )
     }
 
     /// The word in audit lines and metrics.
@@ -520,9 +529,10 @@ impl ErrorKind {
             ErrorKind::SessionEnded => "session_ended",
             ErrorKind::Redirect => "upstream_redirect",
             ErrorKind::DuplicateId => "duplicate_id",
-            ErrorKind::Credentials | ErrorKind::OAuth | ErrorKind::ExchangeRefused => {
-                "upstream_credentials"
-            }
+            ErrorKind::Credentials
+            | ErrorKind::OAuth
+            | ErrorKind::NotExchanged
+            | ErrorKind::SignInNeeded => "upstream_credentials",
             ErrorKind::NotConnected => "not_connected",
             ErrorKind::Busy {
                 is_throttling: true,

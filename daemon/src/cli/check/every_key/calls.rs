@@ -92,6 +92,7 @@ fn callers(view: &View, server: &str) -> Vec<(String, Arc<Grant>)> {
             is_withdrawn: Arc::default(),
             sign_in: crate::view::SignInTag::NONE,
             standing: Default::default(),
+            challenge: Default::default(),
         };
         if let Ok(grant) = view.grant_of(&identity, Some(server), NOW_MS) {
             all.push((name.to_owned(), grant.clone()));

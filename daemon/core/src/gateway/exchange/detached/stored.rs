@@ -336,6 +336,7 @@ impl StoredOwner {
                 is_withdrawn: Arc::default(),
                 sign_in: crate::base::view::SignInTag::NONE,
                 standing: Default::default(),
+                challenge: Default::default(),
             },
         };
         let person = Arc::new(Person::new(Arc::new(identity), "", "".into()));

@@ -18,6 +18,8 @@ use tokio::time::timeout_at;
 /// Stands between a server's session id and the time at which its account was chosen. That time travels with the id to every
 /// node, and is taken off before the server sees it.
 const ACCOUNT_MARK: &str = "~account~";
+const PROVIDER_DOWN: &str =
+    "the identity provider is failing. Try again later: `tollgate status` tells the operator why";
 
 /// Takes the mark off the request's session id, and returns its time.
 fn unmark_session(headers: &mut Fields) -> Option<u64> {
@@ -111,17 +113,30 @@ pub(super) async fn send(
     }
 }
 
+fn warn_of_refusal(target: &HttpTarget, why: &str) {
+    let person = target
+        .account
+        .iter()
+        .find_map(|account| account.identity.as_ref());
+    let subject = quoted(person.map_or("", |identity| &identity.subject));
+    warn(target, &format!("there is no token for {subject}: {why}"));
+}
+
 fn failure(target: &HttpTarget, problem: Problem, unsent: bool) -> Error {
     let (kind, detail) = match problem {
         Problem::NotConnected(why) => (ErrorKind::NotConnected, why),
         Problem::Refused(why) => {
-            let person = target
-                .account
-                .iter()
-                .find_map(|account| account.identity.as_ref());
-            let subject = quoted(person.map_or("", |identity| &identity.subject));
-            warn(target, &format!("there is no token for {subject}: {why}"));
-            (ErrorKind::ExchangeRefused, why)
+            warn_of_refusal(target, &why);
+            (ErrorKind::NotExchanged, why)
+        }
+        Problem::SignInNeeded(why) => {
+            warn_of_refusal(target, &why);
+            (ErrorKind::SignInNeeded, why)
+        }
+        // The reason may name an address, which the caller must not learn.
+        Problem::ProviderDown(_) => {
+            warn(target, &problem.to_string());
+            (ErrorKind::NotExchanged, PROVIDER_DOWN.to_owned())
         }
         Problem::Failed(_) | Problem::NoVaultKey => {
             let why = problem.to_string();
