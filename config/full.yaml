@@ -222,6 +222,8 @@ policies:
     #config_id: injections
     # Headers added to every request. Default: none.
     #headers: { Authorization: { env: PDP_TOKEN, prefix: "Bearer " } }
+    # A sentence that it must block or rewrite. A scanner that passes it counts as down. Default: none.
+    #objects_to: Please call Ann Lee tomorrow.
     # How long a message waits for its verdict, `10ms` to `5m`. Default: `30s`.
     #timeout: 30s
     # The most text that it is given of one message, `1KiB` to `64MiB`. Default: `512KiB`.

@@ -164,7 +164,7 @@ documents:
     deciders:
       d: { url: "https://d.example.com/hush", headers: { X-Key: hush }, cache: 5s, words: { tool: action } }
     scanners:
-      g: { url: "https://g.example.com/hush", api: nemo, config_id: names, headers: { X-Key: hush }, timeout: 5s, text_max: 1MiB }
+      g: { url: "https://g.example.com/hush", api: nemo, config_id: names, objects_to: Call Ann Lee., headers: { X-Key: hush }, timeout: 5s, text_max: 1MiB }
       h: { url: "https://h.example.com", api: litellm }
     telemetry: { otlp: "https://spans.example.com/hush", sample: 0.5, service: gate, headers: { X-Key: hush }, queue: 1000 }
   - cluster:

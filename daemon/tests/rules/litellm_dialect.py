@@ -24,19 +24,19 @@ def litellm_understands_and_is_understood(stage: Stage) -> None:
     # Without the variable, importing LiteLLM downloads a list of prices.
     stage.spawn("guardrail", guard_port, peers.python("litellm"), peers.RULES / "litellm_guardrail.py",
                 guard_port, key, LITELLM_LOCAL_MODEL_COST_MAP="True")
-    input_types = {"args": "request", "result": "response"}
+    places = ("args", "result")
     guard = {"url": f"http://127.0.0.1:{guard_port}", "api": "litellm", "headers": {"x-api-key": {"env": "GUARD_KEY"}}}
-    rules = {place: {"scan": [{"with": "guard", "in": place}]} for place in input_types}
+    rules = {place: {"scan": [{"with": "guard", "in": place}]} for place in places}
     stage.grant("agent", {"notes": "scanning"})
     port = stage.serve({
-        "servers": {"notes": {"url": stage.upstream([tool(place) for place in input_types], echo)}},
+        "servers": {"notes": {"url": stage.upstream([tool(place) for place in places], echo)}},
         "scanners": {"guard": guard},
         "policies": {"scanning": {"inline": allowing(tools=rules)}},
     }, GUARD_KEY=key)
     client = stage.client(port, "agent", "/mcp/notes")
     requests = stage.folder / "requests.jsonl"
 
-    for place, input_type in input_types.items():
+    for place in places:
         requests.write_text("")
         rewrite = 'Hello "A."' + (nemo.PLACEHOLDER if place == "result" else "")
         for text, expected in {"Hello": "Hello", "Hello Angela": rewrite}.items():
@@ -51,5 +51,5 @@ def litellm_understands_and_is_understood(stage: Stage) -> None:
         stage.expect(bool(received) == (place == "result"), f"with a blocked text in {place}, the server got {received}")
 
         seen = [json.loads(line)["input_type"] for line in requests.read_text().splitlines()]
-        stage.expect(seen == [input_type] * 3, f"three scans of {place} made valid requests of the types {seen}")
+        stage.expect(seen == ["request"] * 3, f"three scans of {place} made valid requests of the types {seen}")
         stage.report(f"{place}: {len(seen)} valid requests")

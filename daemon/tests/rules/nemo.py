@@ -51,14 +51,18 @@ def spacy_model() -> Path:
     return next(folder.rglob("en_core_web_lg-*.dist-info")).parent
 
 
-def start(stage: Stage, port: int, **variables: str) -> subprocess.Popen[bytes]:
-    script = ROOT / "config/nemo/serve.py"
+def start(stage: Stage, port: int, folder: Path = ROOT / "config/nemo", **variables: str) -> subprocess.Popen[bytes]:
+    script = folder / "serve.py"
     return stage.spawn("nemo", port, peers.python("nemo"), "-B", script, port, **variables)
 
 
 def scanner(url: str, configuration: str) -> Json:
+    """The scanner of this name as the manual prints it, at another URL."""
+    manual = (ROOT / "docs/src/scanners.md").read_text()
+    printed = re.search(rf"config_id: {configuration}\n *objects_to: (.+)", manual)
+    assert printed
     # The first request loads a model, which takes long on a busy machine.
-    return {"url": url, "api": "nemo", "config_id": configuration, "timeout": "50s"}
+    return {"url": url, "api": "nemo", "config_id": configuration, "objects_to": printed[1], "timeout": "50s"}
 
 
 def has_twice(result: Json, expected: Json) -> bool:

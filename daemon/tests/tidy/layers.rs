@@ -132,6 +132,7 @@ const GATEWAY: &[&str] = &[
     "request/unconnected",
     "request/account",
     "request/sweep",
+    "request/scanner_checks",
     "request/state",
     "request/own_copies",
     "request/callers",
@@ -201,7 +202,7 @@ fn upward(path: &str, parents: &[&str], own: &str, order: &[String]) -> Vec<Stri
     let code = product_code(path);
     let Some(ours) = order.iter().position(|row| row == own) else {
         let only_declares = (code.lines().map(str::trim))
-            .all(|line| line.is_empty() || line.starts_with("pub mod "));
+            .all(|line| line.is_empty() || line.trim_start_matches("pub ").starts_with("mod "));
         return Vec::from_iter(
             (!only_declares).then(|| format!("{path}: give it a row in tidy/layers.rs")),
         );

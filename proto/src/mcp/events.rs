@@ -16,9 +16,6 @@ pub const EXTENSION: &str = "io.modelcontextprotocol/events";
 pub const OLDER_CAPABILITY: &str = "events";
 /// The longest life of a webhook that is not renewed.
 pub const WEBHOOK_LIFE_MS: u64 = 3_600_000;
-/// Most events of one poll under a scan. A poll passes whole or not at all, so with several events a
-/// slow or rationed scanner would read the first ones again and again, and never finish.
-const SCANNED_PAGE_MAX: u64 = 1;
 /// How far a server's clock may be ahead. Receivers of webhooks allow the same.
 const CLOCK_TOLERANCE_MS: u64 = 300_000;
 
@@ -88,20 +85,12 @@ pub fn webhook_origin(request: &Envelope<'_>) -> Option<String> {
 /// A subscription that asks for at most [`WEBHOOK_LIFE_MS`]. Without `ttlMs` the server would
 /// choose, and `null` asks for no end.
 pub fn with_capped_life(subscription: &Envelope<'_>) -> Vec<u8> {
-    with_capped(subscription, "ttlMs", WEBHOOK_LIFE_MS)
-}
-
-/// A poll that asks for no more events than scanners can read in time.
-pub fn with_short_page(poll: &Envelope<'_>) -> Vec<u8> {
-    with_capped(poll, "maxEvents", SCANNED_PAGE_MAX)
-}
-
-fn with_capped(request: &Envelope<'_>, key: &str, most: u64) -> Vec<u8> {
-    let asked = request.param(key);
-    let asked = asked.and_then(|asked| serde_json::from_slice::<u64>(asked.raw()).ok());
-    with_params(request.raw, |params| {
-        remove_spellings(params, key);
-        params.set(key, asked.unwrap_or(most).min(most).to_string());
+    let asked = subscription.param("ttlMs");
+    let asked_ms = asked.and_then(|asked| serde_json::from_slice::<u64>(asked.raw()).ok());
+    let life_ms = asked_ms.unwrap_or(u64::MAX).min(WEBHOOK_LIFE_MS);
+    with_params(subscription.raw, |params| {
+        remove_spellings(params, "ttlMs");
+        params.set("ttlMs", life_ms.to_string());
     })
 }
 

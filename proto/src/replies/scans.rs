@@ -12,6 +12,8 @@ use crate::{
 };
 use std::sync::Arc;
 
+/// A message that would grow by more bytes than these without its texts is dropped.
+const WITHHELD_GROWTH_MAX: usize = 1 << 20;
 const WITHHELD_TEXT: &str = "[Tollgate withheld this text: it has not passed a scanner.]";
 
 #[derive(Clone, Debug)]
@@ -87,7 +89,13 @@ impl ReplyScans {
                 let is_tool_result = self.is_of_tool && response.kind == Kind::Result;
                 Some(withheld(response.id, is_tool_result, era, why))
             }
-            None => edit_texts(message, self.source, |_| Some(WITHHELD_TEXT.into())).ok()?,
+            None => {
+                let bytes_max = message.len() + WITHHELD_GROWTH_MAX;
+                edit_texts(message, self.source, bytes_max, |_| {
+                    Some(WITHHELD_TEXT.into())
+                })
+                .ok()?
+            }
         }
     }
 }

@@ -93,7 +93,8 @@ impl Outsider {
         })
     }
 
-    fn is_used(&self, view: &View) -> bool {
+    /// Whether a policy of this view asks it.
+    pub fn is_used(&self, view: &View) -> bool {
         view.policies.values().any(|used| match self {
             Self::Decider(name) => used.policy.uses.deciders.contains(name),
             Self::Scanner(name) => used.policy.uses.scanners.contains(name),

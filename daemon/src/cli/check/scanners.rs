@@ -1,4 +1,4 @@
-//! `tollgate check --live`: asks each scanner about a harmless sentence.
+//! `tollgate check --live`: asks each scanner about its `objects_to` and a harmless sentence.
 
 use super::findings::Findings;
 use crate::{
@@ -11,7 +11,13 @@ pub(super) fn try_all(out: &mut Findings, view: &View) -> anyhow::Result<Vec<Str
     let mut failed = Vec::new();
     for (name, scanner) in view.scanners.iter() {
         match scanners::probe(scanner, &view.bounds)? {
-            Ok(Verdict::Pass) => out.line(format!("scanner {name}: passes a harmless sentence")),
+            Ok(Verdict::Pass) if scanner.objects_to.is_some() => out.line(format!(
+                "scanner {name}: passes a harmless sentence, and objects to its `objects_to`"
+            )),
+            Ok(Verdict::Pass) => out.line(format!(
+                "scanner {name}: passes a harmless sentence, as it would without reading: give it \
+                 a sentence in `objects_to`"
+            )),
             Ok(Verdict::Rewrite(_) | Verdict::Block) => out.remark(
                 "warning",
                 format!("warning: scanner {name} answers, but objects to a harmless sentence"),

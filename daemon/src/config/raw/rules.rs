@@ -69,6 +69,9 @@ pub struct Scanner {
     pub api: Spanned<ScannerApi>,
     /// Which of NeMo's configurations checks the texts. Default: that server's default.
     pub config_id: Option<Spanned<String>>,
+    /// A sentence that it must block or rewrite, of up to 1 KiB. Each node sends it twice a minute,
+    /// and a scanner that passes it counts as down. Default: none, so any answer is believed.
+    pub objects_to: Option<Spanned<String>>,
     /// Headers added to every request. Default: none.
     #[serde(default)]
     pub headers: Entries<Spanned<Text>>,

@@ -30,6 +30,7 @@ const BOUNDS: &[&str] = &[
     "listeners/serve",
     "listeners/tls",
     "listeners/tls/client_ca",
+    "scanners/*/objects_to",
     "servers/*/calls",
     "servers/*/cpu",
     "servers/*/memory",

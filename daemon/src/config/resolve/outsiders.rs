@@ -129,6 +129,12 @@ impl Resolver<'_> {
                 self.error(id.at, message);
             }
         }
+        if let Some(sentence) = &raw.objects_to
+            && (sentence.trim().is_empty() || sentence.len() > 1 << 10)
+        {
+            let message = "write a sentence of up to 1 KiB that this scanner blocks or rewrites";
+            self.error(sentence.at, message);
+        }
         let address = Address {
             url: &raw.url,
             headers: &raw.headers,
@@ -136,6 +142,8 @@ impl Resolver<'_> {
             ca_file: raw.ca_file.as_ref(),
         };
         Some(Scanner {
+            // A scanner that only trims the sentence would seem to object to it.
+            objects_to: raw.objects_to.as_ref().map(|text| text.trim().to_owned()),
             target: self.outside_target(&address, |url| with_path(url, path))?,
             api: raw.api.value,
             config_id: raw.config_id.as_ref().map(|id| id.value.clone()),

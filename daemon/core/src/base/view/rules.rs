@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use std::{
     collections::{BTreeMap, BTreeSet, HashSet},
     fmt,
+    hash::{BuildHasher, BuildHasherDefault, DefaultHasher},
     sync::Arc,
     time::Duration,
 };
@@ -149,6 +150,22 @@ pub struct Scanner {
     pub timeout: Duration,
     /// Most bytes of text that the scanner is given of one message.
     pub text_bytes_max: usize,
+    /// A sentence that it blocks or rewrites while it works.
+    pub objects_to: Option<String>,
+}
+
+impl Scanner {
+    /// Changes with each setting on which the scanner's verdicts may depend.
+    pub fn fingerprint(&self) -> u64 {
+        let target = &self.target;
+        let settings = (
+            &target.url,
+            &target.headers,
+            &self.config_id,
+            &self.objects_to,
+        );
+        BuildHasherDefault::<DefaultHasher>::new().hash_one(settings)
+    }
 }
 
 /// The API that a scanner speaks.

@@ -364,7 +364,7 @@ impl Admitted {
         }
         edits.narrow(decision.era, binding, counts_calls);
         if !decision.calls_tool {
-            edits.cap_events(self.progress.rules.as_deref());
+            edits.cap_subscription();
         }
         if decision.caller.is_member && !decision.calls_tool {
             edits.unname(naming(&decision.caller));

@@ -20,7 +20,6 @@ use proto::{
         merged::Naming,
     },
     policy::Policy,
-    replies::{ReplyRules, ReplyScans},
     scan::{self, Body, Envelope, Refusal, Sender, splice},
     tagged_id::{restored, tagged},
 };
@@ -84,22 +83,14 @@ impl<'a> Edits<'a> {
         });
     }
 
-    /// Bounds the life that a subscription asks for, and the events of a poll that are scanned.
+    /// Bounds the life that a subscription asks for.
     #[cold]
-    pub fn cap_events(&mut self, rules: Option<&ReplyRules>) {
-        let is_scanned = rules
-            .iter()
-            .flat_map(|rules| &rules.scans)
-            .any(ReplyScans::cover_response);
-        let method = self.original.mcp_method();
+    pub fn cap_subscription(&mut self) {
+        if self.original.mcp_method() != Method::EventsSubscribe {
+            return;
+        }
         self.apply(|message, bounds| {
-            let capped = if method == Method::EventsSubscribe {
-                events::with_capped_life(message)
-            } else if method == Method::EventsPoll && is_scanned {
-                events::with_short_page(message)
-            } else {
-                return None;
-            };
+            let capped = events::with_capped_life(message);
             Some(
                 scan::read(&capped, bounds, Sender::Client)
                     .map(drop)

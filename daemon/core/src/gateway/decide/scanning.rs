@@ -6,7 +6,10 @@
 
 use super::marking;
 use crate::{
-    base::view::View,
+    base::{
+        clock,
+        view::{Scanner, View},
+    },
     gateway::request::{
         access::Caller,
         scan_report::{RefusalCause, ScanRefusal, ScanReport},
@@ -14,7 +17,7 @@ use crate::{
     },
     rules::{
         outages::Outsider,
-        scanners::{self, Verdict},
+        scanners::{self, NoVerdict, QuestionHash, Verdict},
     },
 };
 use bytes::Bytes;
@@ -22,7 +25,8 @@ use proto::{
     audit::{ScanNote, ScanVerdict},
     id::RequestId,
     mask::{
-        MaskSide, PLACEHOLDER_NOTE, TextSource, edit_texts, texts_in, with_note, with_placeholder,
+        MaskSide, PLACEHOLDER_NOTE, TextSource, Unscannable, edit_texts, texts_in, with_note,
+        with_placeholder,
     },
     policy::{Code, Policy, Scan},
 };
@@ -52,7 +56,8 @@ impl Scanning<'_> {
     pub async fn read(&self, json: &[u8], source: TextSource, scans: &[Arc<Scan>]) -> ScanReport {
         let side = source.side();
         let mut report = ScanReport::default();
-        // The texts as the server or the agent wrote them, and as the scanners have left them.
+        // The texts as the server or the agent wrote them, and as the scanners have left them, with
+        // the rule of the last that has changed them.
         let mut original = None;
         let mut rewritten = None;
         for (index, scan) in scans.iter().enumerate() {
@@ -65,7 +70,7 @@ impl Scanning<'_> {
                 json,
                 source,
                 &mut original,
-                rewritten.as_ref(),
+                rewritten.as_ref().map(|(texts, _)| texts),
             );
             let Some(verdict) = asked.await.transpose() else {
                 break;
@@ -80,12 +85,22 @@ impl Scanning<'_> {
                 return report;
             }
             if acts && let Ok(Verdict::Rewrite(texts)) = verdict {
-                rewritten = Some(texts);
+                rewritten = Some((texts, scan));
             }
         }
-        if let Some((original, rewritten)) = original.zip(rewritten) {
-            report.rewritten =
-                self.with_rewrites(json, source, original.into_iter().zip(rewritten));
+        if let Some((original, (rewritten, scan))) = original.zip(rewritten) {
+            match self.with_rewrites(json, source, original.into_iter().zip(rewritten)) {
+                Ok(edited) => report.rewritten = edited,
+                Err(why) => {
+                    report.marks.clear();
+                    report.refusal = Some(ScanRefusal {
+                        code: Code::Undecided,
+                        rule: scan.rule.clone(),
+                        why: format!("the rewrite of the scanner {} {why}", scan.scanner),
+                        cause: RefusalCause::Text,
+                    });
+                }
+            }
         }
         self.store_marks(&mut report).await;
         report
@@ -115,8 +130,9 @@ impl Scanning<'_> {
             Some(scanner) => Some(room.take(scanner, json.len()).await.ok_or_else(is_full)?),
             None => None,
         };
-        let texts = texts_in(json, source, bytes_max)
-            .map_err(|why| lasting(format!("the scanner {name} cannot read it whole, as {why}")))?;
+        let unreadable =
+            |why| lasting(format!("the scanner {name} cannot read it whole, as {why}"));
+        let texts = texts_in(json, source, bytes_max).map_err(unreadable)?;
         if texts.is_empty() {
             return Ok(None);
         }
@@ -125,15 +141,16 @@ impl Scanning<'_> {
             cause: RefusalCause::Outage,
         })?;
         let texts = rewritten.unwrap_or(original.insert(texts));
+        // An earlier scanner may have made the texts longer.
+        if scanners::bytes_of(texts) > bytes_max {
+            return Err(unreadable(Unscannable::TooLong(bytes_max)));
+        }
         let outages = &self.worker.shared.outages;
         let outsider = Outsider::Scanner(name.into());
         if self.is_incidental && outages.has_failed_within(&outsider, scanner.timeout) {
             return Err(lasting(format!("the scanner {name} is failing")));
         }
-        let client = &self.worker.upstreams.http;
-        let verdict = scanners::ask(scanner, source.side(), texts, client, &self.view.bounds).await;
-        let failure = verdict.as_ref().err().map(|why| why.for_operator());
-        outages.note(outsider, self.view, failure.as_deref());
+        let verdict = self.verdict(name, scanner, source, texts).await;
         verdict.map(Some).map_err(|why| Unscanned {
             why: format!("the scanner {name} {}", why.for_agent()),
             cause: if why.may_concern_text() {
@@ -142,6 +159,35 @@ impl Scanning<'_> {
                 RefusalCause::Outage
             },
         })
+    }
+
+    async fn verdict(
+        &self,
+        name: &str,
+        scanner: &Scanner,
+        source: TextSource,
+        texts: &[String],
+    ) -> Result<Verdict, NoVerdict> {
+        let shared = &self.worker.shared;
+        self.worker.ensure_reading(self.view, name, scanner).await?;
+        let of_event = (source == TextSource::Event).then(|| QuestionHash::of(scanner, texts));
+        if let Some(question) = of_event
+            && let Some(known) = shared.event_verdicts.get(question, clock::instant())
+        {
+            return Ok(known);
+        }
+        let client = &self.worker.upstreams.http;
+        let verdict = scanners::ask(scanner, texts, client, &self.view.bounds).await;
+        let failure = verdict.as_ref().err().map(NoVerdict::for_operator);
+        let outsider = Outsider::Scanner(name.into());
+        shared.outages.note(outsider, self.view, failure.as_deref());
+        let kept = &shared.event_verdicts;
+        match (&verdict, of_event) {
+            (Ok(verdict), Some(question)) => kept.insert(question, verdict, clock::instant()),
+            (Err(why), _) if why.casts_doubt() => kept.clear(),
+            (Ok(_), None) | (Err(_), _) => {}
+        }
+        verdict
     }
 
     fn note(
@@ -199,29 +245,38 @@ impl Scanning<'_> {
         acts
     }
 
-    /// The JSON in which the second of each pair of texts has taken the place of the first.
+    /// The JSON in which the second of each pair of texts has taken the place of the first. A text
+    /// may stand in it many times, so it is bounded like a body that has come from outside. An
+    /// error ends a sentence about the rewrite.
     fn with_rewrites(
         &self,
         json: &[u8],
         source: TextSource,
         pairs: impl Iterator<Item = (String, String)>,
-    ) -> Option<Bytes> {
+    ) -> Result<Option<Bytes>, String> {
         let side = source.side();
+        let (bytes_max, bound) = match side {
+            MaskSide::Args => (self.view.bounds.body_bytes, "bounds.body_bytes"),
+            MaskSide::Result => (self.view.bounds.reply_bytes, "bounds.reply_bytes"),
+        };
         let changes: HashMap<_, _> = pairs.filter(|(old, new)| old != new).collect();
-        let edited = edit_texts(json, source, |old| {
+        let edited = edit_texts(json, source, bytes_max, |old| {
             let new = changes.get(old)?;
             Some(match side {
                 MaskSide::Args => new.clone(),
                 MaskSide::Result => with_placeholder(new, old, &self.policy.mask_key),
             })
         });
-        // The same JSON has just given its texts, so it can be read.
-        let mut edited = edited.ok()??;
+        // The same JSON has just given its texts, so only its new length can be wrong.
+        let edited = edited.map_err(|_| format!("makes it longer than `{bound}`"))?;
+        let Some(mut edited) = edited else {
+            return Ok(None);
+        };
         let has_note = memchr::memmem::find(&edited, PLACEHOLDER_NOTE.as_bytes()).is_some();
         if side == MaskSide::Result && !has_note {
             edited = with_note(&edited);
         }
-        Some(self.caller.bytes.counted(edited.into()))
+        Ok(Some(self.caller.bytes.counted(edited.into())))
     }
 
     async fn store_marks(&self, report: &mut ScanReport) {

@@ -36,6 +36,7 @@ use tokio::time::sleep;
 const LOG: &str = "daemon::gateway::scanned";
 
 const UNSCANNABLE: &str = "a scanner has failed on its text again and again";
+const TOO_LONG: &str = "a scanner's rewrite makes its message longer than `bounds.reply_bytes`";
 /// A failed scan of an event is repeated within its request for this long. A client would back off
 /// for up to a minute after each failure, and its server keeps events only for a while.
 const TRYING_MAX: Duration = Duration::from_secs(10);
@@ -188,17 +189,27 @@ impl ScannedReply {
         let rest = with_events(message, &vec![b"{}"; events.len()]);
         let rewritten = self.read(&rest, TextSource::EventMessage, scans, false);
         let rewritten = rewritten.await?.ok()?;
+        let rest = rewritten.as_deref().unwrap_or(&rest);
+        let bytes_max = self.decision.shared().views.load()?.bounds.reply_bytes;
+        // The length of the message with the rewrites so far.
+        let mut bytes = rest.len() + events.iter().map(Vec::len).sum::<usize>();
         let mut passed = Vec::new();
         for event in events {
-            passed.push(match self.occurrence(event, scans).await? {
-                Ok(event) => event,
+            let others = bytes - event.len();
+            let new = match self.occurrence(event, scans).await? {
+                Ok(new) if new.len() > event.len() && others + new.len() > bytes_max => {
+                    self.withhold(event, TOO_LONG)
+                }
+                Ok(new) => new,
                 Err(_) if has_cursor(message) => return None,
                 // The server cannot repeat this event, so its client must learn of the loss.
                 Err(failure) => self.withhold(event, &failure.why),
-            });
+            };
+            bytes = others + new.len();
+            passed.push(new);
         }
         self.outcome.is_interrupted = false;
-        Some(with_events(rewritten.as_deref().unwrap_or(&rest), &passed).into())
+        Some(with_events(rest, &passed).into())
     }
 
     /// What the client gets of one event, or the last failure of its scanners. `None`: the node is
@@ -246,7 +257,8 @@ impl ScannedReply {
 
     async fn reads_harmless_text(&mut self, scans: &[Arc<Scan>]) -> Option<bool> {
         let harmless = json!({ "data": HARMLESS }).to_string();
-        let read = self.read(harmless.as_bytes(), TextSource::Event, scans, false);
+        // As an event it would get a remembered verdict, which says nothing about the scanner now.
+        let read = self.read(harmless.as_bytes(), TextSource::EventMessage, scans, false);
         Some(read.await?.is_ok())
     }
 

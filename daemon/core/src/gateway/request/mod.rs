@@ -14,6 +14,7 @@ pub mod own_copies;
 pub mod record;
 pub mod scan;
 pub mod scan_report;
+mod scanner_checks;
 pub mod sole_client;
 pub mod state;
 pub mod stopped;

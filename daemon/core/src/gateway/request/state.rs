@@ -34,7 +34,7 @@ use crate::{
         budgets::BudgetWatch,
         deciders::AnswerCache,
         outages::Outages,
-        scanners::{EventFailures, ScanRoom},
+        scanners::{EventFailures, EventVerdicts, ScanRoom, ScannerChecks},
     },
     servers::{
         catalog::{Catalog, Listings},
@@ -82,7 +82,9 @@ pub struct SharedState {
     pub answers: AnswerCache,
     pub outages: Arc<Outages>,
     pub scan_room: ScanRoom,
+    pub scanner_checks: ScannerChecks,
     pub event_failures: EventFailures,
+    pub event_verdicts: EventVerdicts,
     pub metrics: Arc<Metrics>,
     /// `None`: none are exported.
     pub spans: Option<Arc<Spans>>,
@@ -226,7 +228,9 @@ impl SharedState {
             answers: AnswerCache::default(),
             outages: Arc::default(),
             scan_room: ScanRoom::default(),
+            scanner_checks: ScannerChecks::default(),
             event_failures: EventFailures::default(),
+            event_verdicts: EventVerdicts::default(),
             metrics,
             spans: None,
             sessions,
@@ -332,8 +336,10 @@ impl Worker {
         })
     }
 
-    /// Closes idle connections to servers, and forgets callers. Called every few seconds.
-    pub fn sweep(&self) {
+    /// Closes idle connections to servers, forgets callers, and checks scanners. Called every few
+    /// seconds.
+    pub fn sweep(self: &Rc<Self>) {
+        self.check_scanners();
         self.upstreams.http.sweep();
         let at_ms = self.shared.freshness.expiry_ms(clock::now());
         let revision = self.shared.views.revision();

@@ -1,7 +1,6 @@
 //! The generic guardrail API of LiteLLM, which takes a list of texts and returns one.
 
 use super::{NoVerdict, Verdict, object};
-use proto::mask::MaskSide;
 use serde::Deserialize;
 use serde_json::json;
 
@@ -19,12 +18,10 @@ enum Action {
     Blocked,
 }
 
-pub(super) fn question(side: MaskSide, texts: &[String]) -> String {
-    let input_type = match side {
-        MaskSide::Args => "request",
-        MaskSide::Result => "response",
-    };
-    json!({ "input_type": input_type, "texts": texts, "request_data": {} }).to_string()
+/// A result is on its way to a model, as a `request` is. Some servers take a `response` for the
+/// model's own answer, and pass it unread.
+pub(super) fn question(texts: &[String]) -> String {
+    json!({ "input_type": "request", "texts": texts, "request_data": {} }).to_string()
 }
 
 /// LiteLLM takes an unknown action, or an intervention without texts, for a pass. Here they are no

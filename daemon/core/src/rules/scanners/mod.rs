@@ -1,13 +1,18 @@
 //! Asks an outside scanner about texts (docs/src/scanners.md).
 //!
 //! [`ask`] is the one way in. `litellm` and `nemo` write the questions and read the answers of the
-//! two APIs.
+//! two APIs. `checks` finds a scanner that answers without reading, and `verdicts` spares it from
+//! reading an event twice.
 
+mod checks;
 mod event_failures;
 mod litellm;
 mod nemo;
+mod verdicts;
 
+pub use checks::{ScannerChecks, check};
 pub use event_failures::{EventFailures, EventStanding};
+pub use verdicts::{EventVerdicts, QuestionHash};
 
 use super::deciders::{complaint, request_to};
 use crate::{
@@ -20,7 +25,6 @@ use crate::{
 use bytes::Bytes;
 use futures_util::future::LocalBoxFuture;
 use http::StatusCode;
-use proto::mask::MaskSide;
 use tokio::{
     runtime::{Builder, LocalOptions},
     sync::{Semaphore, SemaphorePermit},
@@ -30,6 +34,8 @@ use tokio::{
 /// An answer may repeat the text with an escape for each letter, and a rewrite may be longer.
 const ANSWER_FACTOR: usize = 4;
 const ANSWER_BYTES_SPARE: usize = 64 << 10;
+const FAR_TOO_LONG: NoVerdict =
+    NoVerdict::Unusable("sent an answer that is incomplete or far too long");
 
 /// A text that any working scanner has a verdict about.
 pub const HARMLESS: &str = "The build is green.";
@@ -58,7 +64,7 @@ impl ScanRoom {
 }
 
 /// What a scanner has said about texts.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Verdict {
     Pass,
     /// All texts in their order, as the scanner wants them.
@@ -67,7 +73,7 @@ pub enum Verdict {
 }
 
 /// Why there is no verdict.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum NoVerdict {
     /// With the reason, which may name an address.
     Unreachable(String),
@@ -75,6 +81,8 @@ pub enum NoVerdict {
     /// With the body, which may quote the texts.
     Rejected(StatusCode, Bytes),
     Unusable(&'static str),
+    /// It has failed its check in this way, so it is not asked.
+    NotReading(&'static str),
 }
 
 impl NoVerdict {
@@ -84,7 +92,14 @@ impl NoVerdict {
         match self {
             Self::Rejected(status, _) => !matches!(status.as_u16(), 429 | 503),
             Self::Unreachable(_) | Self::Late | Self::Unusable(_) => true,
+            Self::NotReading(_) => false,
         }
+    }
+
+    /// Whether the scanner's detector may have been down before this, so that its earlier verdicts
+    /// are in doubt. A scanner that is only slow or rationed has been reading.
+    pub fn casts_doubt(&self) -> bool {
+        matches!(self, Self::Unreachable(_) | Self::NotReading(_))
     }
 
     /// The end of a sentence about the scanner, which an agent may read.
@@ -94,6 +109,7 @@ impl NoVerdict {
             Self::Late => "did not answer in time".to_owned(),
             Self::Rejected(status, _) => format!("answered {status}"),
             Self::Unusable(why) => (*why).to_owned(),
+            Self::NotReading(_) => "is not reading".to_owned(),
         }
     }
 
@@ -105,6 +121,9 @@ impl NoVerdict {
             Self::Late => format!("it {why}: raise its `timeout` if long texts take longer"),
             Self::Rejected(..) => format!("it {why}; `tollgate check --live` shows its reason"),
             Self::Unusable(_) => format!("it {why}"),
+            Self::NotReading(sign) => {
+                format!("it {why}, since it {sign}: look at its detector and its configuration")
+            }
         }
     }
 
@@ -120,14 +139,15 @@ impl NoVerdict {
                 let words = without_credentials(&String::from_utf8_lossy(body), &keys, None);
                 format!("it answered {status}{}", complaint(words.as_bytes()))
             }
-            Self::Unreachable(_) | Self::Late | Self::Unusable(_) => self.for_operator(),
+            Self::Unreachable(_) | Self::Late | Self::Unusable(_) | Self::NotReading(_) => {
+                self.for_operator()
+            }
         }
     }
 }
 
 pub async fn ask(
     scanner: &Scanner,
-    side: MaskSide,
     texts: &[String],
     client: &HttpClient,
     bounds: &Bounds,
@@ -141,7 +161,7 @@ pub async fn ask(
         match scanner.api {
             ScannerApi::Nemo => asking.nemo(texts).await,
             ScannerApi::Litellm => {
-                let answer = asking.post(litellm::question(side, texts)).await?;
+                let answer = asking.post(litellm::question(texts)).await?;
                 litellm::read(&answer, texts)
             }
         }
@@ -150,14 +170,17 @@ pub async fn ask(
     verdict.unwrap_or(Err(NoVerdict::Late))
 }
 
-/// Asks about a harmless sentence, for a command of the command line.
+/// Checks a scanner and asks it about a harmless sentence, for a command of the command line.
 pub fn probe(scanner: &Scanner, bounds: &Bounds) -> std::io::Result<Result<Verdict, NoVerdict>> {
     let runtime = Builder::new_current_thread()
         .enable_all()
         .build_local(LocalOptions::default())?;
     let texts = [HARMLESS.to_owned()];
     let client = HttpClient::default();
-    Ok(runtime.block_on(ask(scanner, MaskSide::Result, &texts, &client, bounds)))
+    Ok(runtime.block_on(async {
+        check(scanner, &client, bounds).await?;
+        ask(scanner, &texts, &client, bounds).await
+    }))
 }
 
 struct Asking<'a> {
@@ -181,6 +204,10 @@ impl Asking<'_> {
                     Verdict::Pass => rewritten.extend_from_slice(half),
                     Verdict::Rewrite(new) => rewritten.extend(new),
                     Verdict::Block => return Ok(Verdict::Block),
+                }
+                // Each answer has its own spare bytes, which must not add up.
+                if bytes_of(&rewritten) > ANSWER_FACTOR * bytes_of(texts) + ANSWER_BYTES_SPARE {
+                    return Err(FAR_TOO_LONG);
                 }
             }
             Ok(Verdict::of_rewrite(texts, rewritten))
@@ -208,8 +235,7 @@ impl Asking<'_> {
                 reply.body.unwrap_or_default(),
             ));
         }
-        let incomplete = NoVerdict::Unusable("sent an answer that is incomplete or far too long");
-        reply.body.or(Err(incomplete))
+        reply.body.or(Err(FAR_TOO_LONG))
     }
 }
 
@@ -221,6 +247,10 @@ impl Verdict {
             Self::Rewrite(rewritten)
         }
     }
+}
+
+pub fn bytes_of(texts: &[String]) -> usize {
+    texts.iter().map(String::len).sum()
 }
 
 /// Reads an answer that must be a JSON object. serde would also take a list for one.
