@@ -283,6 +283,12 @@ fn closing(plan: &Plan, args: &ProtectArgs, has_work: bool) -> Vec<String> {
         lines.push("Nothing was changed.".to_owned());
     }
     let has_hooks = !plan.hooks.is_empty() && !args.undo;
+    if has_hooks || plan.servers.iter().any(|row| row.state == State::Hooked) {
+        lines.push(
+            "The hook takes an edit for dangerous unless `tollgate protect --list-tools` has listed its tool."
+                .to_owned(),
+        );
+    }
     if (has_hooks || plan.servers.iter().any(is_protected)) && !args.dry_run {
         lines.extend(
                 [

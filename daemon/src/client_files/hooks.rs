@@ -103,7 +103,10 @@ impl HookClient {
 
     /// Whether the command finds a Tollgate that understands it. It is run on a call of no MCP tool.
     pub(super) fn can_run(self, form: CommandForm, program: &str) -> bool {
-        let is_this = |own: PathBuf| super::origin::is_same(&own, program.as_ref());
+        let folders = std::env::var_os("PATH").unwrap_or_default();
+        let found = crate::sys::programs::find(program.as_ref(), &folders);
+        let is_this =
+            |own: PathBuf| found.is_some_and(|found| super::origin::is_same(&own, &found));
         let command = self.command(form, Phase::Before, program);
         std::env::current_exe().is_ok_and(is_this)
             || super::probe::succeeds(&format!(r#"echo '{{"tool_name":""}}' | ({command})"#))

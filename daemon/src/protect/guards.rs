@@ -6,8 +6,7 @@ mod texts;
 
 use super::{
     ServerRow, State,
-    discovery::ClientFiles,
-    hook::{Moment, Observations, has_own_rules},
+    hook::{Moment, Observations},
     repository::Project,
     shown,
 };
@@ -147,19 +146,12 @@ impl Hooks {
     }
 
     /// Notes which of the servers that do not start through Tollgate are guarded all the same.
-    pub(super) fn cover(&self, rows: &mut [ServerRow], files: &ClientFiles) {
-        let mut exempt = BTreeSet::new();
-        for file in &files.documents {
-            let entries = file.entries.iter().filter(|own| has_own_rules(&own.value));
-            exempt.extend(entries.map(|own| (file.path.clone(), Some(own.title()))));
-        }
+    pub(super) fn cover(&self, rows: &mut [ServerRow]) {
         for row in rows
             .iter_mut()
             .filter(|row| row.state == State::NotProtected && row.name.is_some())
         {
-            if !exempt.contains(&(row.file.clone(), row.name.clone()))
-                && self.is_active(row.app, row.project.as_deref())
-            {
+            if self.is_active(row.app, row.project.as_deref()) {
                 row.state = State::Hooked;
             }
         }

@@ -24,7 +24,7 @@ pub(super) use names::within_plugin;
 pub(super) use near_rules::near_rules;
 pub(super) use observed::{Moment, Observations};
 pub(crate) use report::INPUT_BYTES_MAX;
-pub(super) use server::{HookedServer, has_own_rules};
+pub(super) use server::HookedServer;
 
 use super::{
     guards::has_rival,
@@ -60,6 +60,9 @@ use std::time::Duration;
 
 /// The name of the pins that have the tools which the hook has been told of.
 pub(super) const PINS: &str = "hook";
+
+const NOT_LISTED: &str = "The hook knows this server's tools only by name, until `tollgate protect --list-tools` \
+    has listed them. ";
 
 /// What to print for a client's message. `None`: Tollgate has no objection.
 pub(crate) fn answer(
@@ -111,9 +114,6 @@ fn answer_to(report: &Report<'_>, phase: Phase, hold: Duration) -> anyhow::Resul
         "{} has shortened its name or added a hash, so no rule can be found for it: give its server a short name that differs from others in more than punctuation, and run `tollgate protect`",
         client.name()
     );
-    if server.is_exempt() {
-        return Ok(None);
-    }
     let (mut rules, precedes_wrap) =
         Registry::load()?.update(|registry| match registry.rules_of_wrap(&server) {
             Some(rules) => (rules, true),
@@ -149,7 +149,11 @@ fn answer_to(report: &Report<'_>, phase: Phase, hold: Duration) -> anyhow::Resul
     let state = rules.servers[0].state();
     match phase {
         Phase::Before => {
-            let mut call = report.call_of(&name, definitions, remedies(&server, &rules, &name)?);
+            let mut remedies = remedies(&server, &rules, &name)?;
+            if definitions.is_empty() && !precedes_wrap && server.has_one_certain_entry() {
+                remedies.for_baseline.insert_str(0, NOT_LISTED);
+            }
+            let mut call = report.call_of(&name, definitions, remedies);
             call.is_answer_garbled = precedes_wrap
                 && compiled.policy.uses.edits_arguments
                 && client.habits().needs_exit_status

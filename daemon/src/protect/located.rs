@@ -3,6 +3,7 @@
 use super::{
     discovery, entry,
     repository::{Project, real_path},
+    running::Processes,
     server::{EntryLocation, Identity, StartPlace},
 };
 use crate::client_files::{
@@ -10,13 +11,15 @@ use crate::client_files::{
     clients::App,
     command_line::CommandLine,
     document::{Document, Entry, members},
+    hooks::HookClient,
     origin, read,
 };
+use crate::sys;
 use serde_json::{Value, json};
 use std::{
     collections::{BTreeMap, BTreeSet},
     env,
-    ffi::OsString,
+    ffi::{OsStr, OsString},
     fs,
     path::{Path, PathBuf},
 };
@@ -24,6 +27,9 @@ use std::{
 /// How many files of a folder are searched for copies of an entry, and how large each may be.
 const NEIGHBOURS_MAX: usize = 256;
 const NEIGHBOUR_BYTES_MAX: u64 = 256 << 10;
+/// Whether a server gets these variables depends on how its client was started, and on its release.
+const SET_BY_LAUNCHERS: [&str; 5] = ["PATH", "PWD", "OLDPWD", "SHLVL", "_"];
+const CLIENT_PREFIXES: [&str; 2] = ["CLAUDE", "CODEX"];
 
 pub(super) struct LocatedEntry {
     pub identity: Identity,
@@ -190,6 +196,35 @@ impl LocatedEntry {
         neighbours
             .flat_map(|path| entries_in(&path, project.as_deref(), &self.identity))
             .any(|copy| copy.variables().into_keys().any(is_further))
+    }
+
+    /// The names of the variables that this process has neither from this entry nor from its
+    /// client's own environment. The client has added them, or a copy of the entry in a file that
+    /// Tollgate does not know. `None`: that cannot be told.
+    ///
+    /// Only clients with a hook are known to start a server with the environment in which they were
+    /// started themselves. An editor may fetch that of a shell afterwards.
+    pub(super) fn further_variables(&self) -> Option<BTreeSet<String>> {
+        HookClient::of(self.identity.client)?;
+        let inherited = sys::keeping_file_limit(|| Processes::new()?.variables_of_own_client())?;
+        let written = self.variables();
+        let is_inherited = |name: &OsString, value: &OsString| {
+            inherited.contains(&[name.as_os_str(), value].join(OsStr::new("=")))
+        };
+        let names = env::vars_os()
+            .filter(|(name, value)| !is_inherited(name, value))
+            .map(|(name, _)| name.to_string_lossy().into_owned());
+        let is_usual = |name: &str| {
+            SET_BY_LAUNCHERS.contains(&name)
+                || CLIENT_PREFIXES
+                    .iter()
+                    .any(|prefix| name.starts_with(prefix))
+        };
+        Some(
+            names
+                .filter(|name| !written.contains_key(name.as_str()) && !is_usual(name))
+                .collect(),
+        )
     }
 
     /// The variables that it sets, and those that it only names for its client to pass on.

@@ -43,7 +43,7 @@ pub(super) fn make(args: &Request) -> anyhow::Result<Plan> {
     if args.files.is_empty() {
         plan.servers.extend(survey.others(&files));
     }
-    hooks.cover(&mut plan.servers, &files);
+    hooks.cover(&mut plan.servers);
     for row in plan
         .servers
         .iter_mut()

@@ -101,7 +101,7 @@ impl Plan {
         let path = client.settings();
         let text = read(&path)?.unwrap_or_default();
         let present = client.accept(&text)?;
-        let settings = client.with_hook(present.clone(), &program.path)?;
+        let settings = client.with_hook(present.clone(), program.for_hook(client))?;
         if settings == present {
             return Ok(());
         }
@@ -126,7 +126,7 @@ impl Plan {
             let place = path.to_string_lossy();
             undo::keep(note_path(&path, PLACE)?, &place, &mut self.changes);
         }
-        if program.is_versioned() {
+        if program.is_versioned() && program.for_hook(client) == program.path {
             self.remarks.push(format!(
                 "warning: the hook gets the path {}, which has a version in it: run this again after an upgrade",
                 program.path

@@ -3,6 +3,7 @@
 use super::entry;
 use crate::client_files::{
     document::{Document, Entry},
+    hooks::{CommandForm, HookClient},
     origin::is_same,
 };
 use anyhow::Context as _;
@@ -14,6 +15,20 @@ use std::{
 pub(super) struct Program {
     pub path: String,
     is_in_path: bool,
+    /// The PATH has it in a folder that other terminals and clients will have there too.
+    is_installed: bool,
+}
+
+/// Whether a folder is in the PATH only for a while: that of `npx`, of a virtual environment, or of
+/// the project in the working directory.
+fn is_passing(folder: &Path) -> bool {
+    let here = env::current_dir().unwrap_or_default();
+    let is_project = env::home_dir().is_none_or(|home| !home.starts_with(&here));
+    let is_beside = |name: &str| folder.with_file_name(name).exists();
+    folder.iter().any(|name| name == "node_modules")
+        || is_beside("pyvenv.cfg")
+        || is_beside("conda-meta")
+        || is_project && folder.starts_with(&here)
 }
 
 impl Program {
@@ -35,6 +50,10 @@ impl Program {
         let found = first.filter(is_this);
         Ok(Self {
             is_in_path: found.is_some(),
+            is_installed: found
+                .as_deref()
+                .and_then(Path::parent)
+                .is_some_and(|folder| !is_passing(folder)),
             path: found
                 .filter(|path| is_same(path, &own))
                 .unwrap_or(own)
@@ -48,6 +67,16 @@ impl Program {
     pub(super) fn for_entry(&self, file: &Document, entry: &Entry) -> &str {
         let is_found = self.is_in_path && entry::variable(&entry.value, "PATH").is_none();
         if file.origin.is_of_project && is_found {
+            "tollgate"
+        } else {
+            &self.path
+        }
+    }
+
+    /// A client's settings outlast a move of Tollgate, and may be shared with another machine. A
+    /// command for a shell looks in the PATH by itself if its path is gone, and no other one can.
+    pub(super) fn for_hook(&self, client: HookClient) -> &str {
+        if self.is_installed && client.habits().form == CommandForm::Exec {
             "tollgate"
         } else {
             &self.path

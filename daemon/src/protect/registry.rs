@@ -252,14 +252,28 @@ impl Registry {
         let Some(entry) = certain.filter(|_| !candidates.entries[0].has_rival()) else {
             return self.applicable(&all, None, None);
         };
-        let values = self.hash(&candidates.present_target(command));
+        let mut values = self.hash(&candidates.present_target(command));
+        // A client adds variables of its own, so further ones do not show a copy. But the original
+        // and a copy differ in them, and only the first of the two to start keeps the plain target.
+        let further = candidates.entries[0].further_variables();
+        let further = further.map(|names| self.hash(&json!(names)));
+        let client = identity.client.client().name;
+        let is_other = |setup: &StartedSetup| {
+            setup.target.values == values
+                && setup.client == client
+                && setup.further_variables.is_some()
+                && setup.further_variables != further
+        };
+        if self.servers[all[0]].setups.iter().any(is_other) {
+            values = self.hash(&json!([values, further]));
+        }
         let folder = candidates.entries[0].target_folder();
         let target = Target {
             entry,
             values,
             folder,
         };
-        self.servers[all[0]].add_setup(candidates, &target);
+        self.servers[all[0]].add_setup(candidates, &target, further);
         for &at in &all {
             first_format::bind_values(&mut self.servers[at], candidates, &target, command);
         }

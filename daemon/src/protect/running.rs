@@ -15,7 +15,7 @@ use crate::{
 use serde::{Deserialize, Serialize};
 use std::{
     collections::{BTreeMap, BTreeSet},
-    ffi::OsStr,
+    ffi::{OsStr, OsString},
     fs::{self, File, TryLockError},
     io::Write as _,
     path::{Path, PathBuf},
@@ -134,7 +134,7 @@ pub(super) fn all() -> BTreeMap<u32, Option<RunningWrap>> {
 }
 
 /// Looks up processes. On Linux that raises this process's limit on open files, which a server
-/// would inherit, so a wrap never does it.
+/// would inherit, so a wrap does it only within `sys::keeping_file_limit`.
 pub(super) struct Processes(System);
 
 impl Processes {
@@ -161,6 +161,16 @@ impl Processes {
     pub(super) fn start_of_own_client(&mut self) -> Option<u64> {
         let client = self.client_of(std::process::id())?;
         Some(self.0.process(Pid::from_u32(client))?.start_time())
+    }
+
+    /// The variables with which the client of this process has started, each as `NAME=value`. The
+    /// system shows none of another user's process.
+    pub(super) fn variables_of_own_client(&mut self) -> Option<Vec<OsString>> {
+        let client = Pid::from_u32(self.client_of(std::process::id())?);
+        let variables = self
+            .load(client, with_words().with_environ(UpdateKind::Always))?
+            .environ();
+        (!variables.is_empty()).then(|| variables.to_vec())
     }
 
     fn load(&mut self, id: Pid, parts: ProcessRefreshKind) -> Option<&sysinfo::Process> {

@@ -172,6 +172,9 @@ pub(super) struct StartedSetup {
     #[serde(default)]
     pub is_outside: bool,
     pub place: Option<StartPlace>,
+    /// A hash of [`LocatedEntry::further_variables`], if those are known.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub further_variables: Option<String>,
 }
 
 impl StartedSetup {
@@ -312,7 +315,12 @@ impl ProtectedServer {
         all.filter(|own| !own.entries(&self.name).is_empty())
     }
 
-    pub(super) fn add_setup(&mut self, candidates: &Candidates, target: &Target) {
+    pub(super) fn add_setup(
+        &mut self,
+        candidates: &Candidates,
+        target: &Target,
+        further_variables: Option<String>,
+    ) {
         let entry = &candidates.entries[0];
         self.push_setup(StartedSetup {
             number: self.number_of(target),
@@ -321,6 +329,7 @@ impl ProtectedServer {
             client: entry.identity.client.client().name.to_owned(),
             project: entry.folder_in_clone().map(Path::to_owned),
             is_outside: !candidates.are_near,
+            further_variables,
         });
     }
 

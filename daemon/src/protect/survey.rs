@@ -68,7 +68,7 @@ pub(crate) fn coverage(checks: WrapChecks) -> anyhow::Result<Coverage> {
         row.leave(remedy_by_name(&row.file));
     }
     let hooks = Hooks::read(&files.folders);
-    hooks.cover(&mut rows, &files);
+    hooks.cover(&mut rows);
     let mut coverage = Coverage {
         clients: hooks.guards(&rows, &files.folders),
         warnings: survey.warnings,
@@ -254,7 +254,7 @@ impl<'a> Survey<'a> {
         let is_included = self.included.contains(&entry.name);
         ensure!(
             !app::is_wrapped(value),
-            "it has a `tollgate wrap` of its own, whose policy applies in the place of your baseline"
+            "it has a `tollgate wrap` of its own, with that command's policy"
         );
         if app::connects_elsewhere(value) {
             ensure!(
@@ -263,7 +263,7 @@ impl<'a> Survey<'a> {
                 quoted(entry.name.as_ref())
             );
         } else if entry.is_imported() {
-            bail!("it leads to a gateway, whose rules apply in the place of your baseline");
+            bail!("it leads to a gateway, which has rules of its own");
         }
         if let Some(why) = layers.conflict(entry, !value["command"].is_null()) {
             bail!(why);

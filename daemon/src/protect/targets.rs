@@ -153,7 +153,7 @@ impl Registry {
             .setups
             .iter()
             .filter_map(|own| HookedServer::of_setup(&server.name, own));
-        for hooked in hooked.filter(|own| !own.is_exempt() && !own.is_rewritten()) {
+        for hooked in hooked.filter(|own| !own.is_rewritten()) {
             let (servers, setup) = self.hooked(&hooked);
             let id = setup.target.id();
             let is_new = self.servers[servers[0]].label == server.label

@@ -214,5 +214,29 @@ def screen(kind: type[Client], stage: Stage) -> None:
         session.end()
 
 
+def move(kind: type[Client], stage: Stage) -> None:
+    """Tollgate moves to another folder of the PATH, as when its user installs it in another way."""
+    user = HookedUser(stage, kind)
+    other = user.home / ".local/bin"
+    other.mkdir(parents=True, exist_ok=True)
+    stage.variables["PATH"] += f":{other}"
+    token = "ghp_" + secrets.token_hex(18)
+
+    def script(when: str) -> Script:
+        text = secrets.token_hex(4)
+        victim = secrets.token_hex(4)
+        told = yield Call("wiki", "get_arguments", {"message": f"{text} {token}"})
+        stage.expect(text in told and token not in told, f"{when} the move, a read gives {told}")
+        yield from user.call_and_answer(Call("wiki", "delete_note", {"id": victim}), victim, user.refuse)
+        stage.expect(not user.received(victim), f"{when} the move, a refused deletion ran")
+
+    user.play(script("before"))
+    user.program.rename(other / "tollgate")
+    user.play(script("after"))
+    said = user.tollgate("status")
+    stage.expect(f"{kind.name}: all its MCP tools are guarded." in said, f"after the move, status says: {said}")
+
+
 CHECKS: dict[str, Callable[[Stage], None]] = {f"{name}-hook-{check.__name__}": partial(check, kind)
                                               for name, kind in (("codex", Codex), ("claude-code", ClaudeCode)) for check in (headless, screen)}
+CHECKS["claude-code-hook-move"] = partial(move, ClaudeCode)

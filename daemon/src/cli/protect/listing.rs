@@ -23,7 +23,7 @@ impl Listing {
         }
         remark!("");
         remark!(
-            "By names alone, the hook asks about some harmless tools and misses one dangerous tool in five. \
+            "By names alone, the hook takes every edit for dangerous. \
              It judges better by the definitions of these servers:"
         );
         for entry in &entries {

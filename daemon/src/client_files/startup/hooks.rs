@@ -80,11 +80,14 @@ impl HookSettings {
             return Some(HookGap::Edited);
         };
         if !client.can_run(form, &program) {
-            return Some(if Path::new(&program).is_file() {
-                HookGap::ProgramTooOld(program)
-            } else {
-                HookGap::ProgramGone(program)
-            });
+            let folders = std::env::var_os("PATH").unwrap_or_default();
+            return Some(
+                if crate::sys::programs::find(program.as_ref(), &folders).is_some() {
+                    HookGap::ProgramTooOld(program)
+                } else {
+                    HookGap::ProgramGone(program)
+                },
+            );
         }
         match client.habits().confirmation {
             // Such a client is asked about each project.

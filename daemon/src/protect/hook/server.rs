@@ -5,10 +5,7 @@
 
 use super::{names, report::Report};
 use crate::{
-    client_files::{
-        app::{self, TRANSPORT_KEYS},
-        hooks::HookClient,
-    },
+    client_files::{app::TRANSPORT_KEYS, hooks::HookClient},
     protect::{
         discovery, entry,
         located::LocatedEntry,
@@ -192,14 +189,13 @@ impl HookedServer {
         }
     }
 
-    /// Whether a gateway or a `wrap` of the user's own making has rules for it, whichever entry wins.
-    pub(in crate::protect) fn is_exempt(&self) -> bool {
-        self.are_all_entries(|own| has_own_rules(&own.value))
-    }
-
     /// Whether its next start will be through `wrap`, whichever entry wins.
     pub(in crate::protect) fn is_rewritten(&self) -> bool {
-        self.are_all_entries(|own| entry::identity_in(&own.value).is_some())
+        let entries = self.entries.iter();
+        let mut entries = entries.filter(|entry| says_where(entry)).peekable();
+        self.doubt.is_none()
+            && entries.peek().is_some()
+            && entries.all(|entry| entry::identity_in(&entry.value).is_some())
     }
 
     /// Whether the client would start it through `wrap` if it read its files now. Unlike
@@ -223,12 +219,6 @@ impl HookedServer {
 
     pub(super) fn has_one_certain_entry(&self) -> bool {
         self.doubt.is_none() && self.entries.len() == 1
-    }
-
-    fn are_all_entries(&self, condition: impl Fn(&LocatedEntry) -> bool) -> bool {
-        let entries = self.entries.iter();
-        let mut entries = entries.filter(|entry| says_where(entry)).peekable();
-        self.doubt.is_none() && entries.peek().is_some() && entries.all(condition)
     }
 
     /// Where it has no entry, it counts in every project.
@@ -279,13 +269,6 @@ fn scope_of(entry: &LocatedEntry) -> &'static str {
         Some(_) if file.ends_with(".mcp.json") => "project",
         Some(_) => "local",
     }
-}
-
-/// Whether an entry leads to a gateway, or has a `wrap` that its user has written.
-pub(in crate::protect) fn has_own_rules(value: &serde_json::Value) -> bool {
-    app::is_imported(value)
-        && !app::connects_elsewhere(value)
-        && entry::identity_in(value).is_none()
 }
 
 impl Target {
@@ -380,6 +363,7 @@ impl Registry {
                 .and_then(LocatedEntry::folder_in_clone)
                 .map(Path::to_owned),
             is_outside: false,
+            further_variables: None,
             place: Some(server.place(&own.home)),
         };
         (all, setup)

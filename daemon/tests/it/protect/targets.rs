@@ -250,6 +250,7 @@ fn an_exception_does_not_reach_an_unknown_copy_with_a_further_variable() {
     for (folder, file) in [
         ("home", "home/other/.mcp.json"),
         ("home/shop", "home/shop/prod.json"),
+        ("home/shop", "home/far/away/prod.json"),
     ] {
         let laptop = Laptop::protected();
         let deletion = |file: &str| {

@@ -418,7 +418,7 @@ impl Week {
         for window in 0..self.windows.len() {
             for server in 0..self.windows[window].servers.len() {
                 // The denied call comes first, since the end of a call would correct a wrong claim.
-                for tool in [HIDDEN, "add_note", "delete_note"] {
+                for tool in [HIDDEN, "read_note", "delete_note"] {
                     let judge = self.check(window, server, tool);
                     self.judges.insert(judge);
                 }

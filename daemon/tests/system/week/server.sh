@@ -1,7 +1,7 @@
 #!/bin/sh
 # A server whose tools say which argument and which variable it was started with.
 tools=
-for name in add_note add_tag add_link add_title delete_note delete_tag; do
+for name in read_note add_note add_tag add_link add_title delete_note delete_tag; do
   tools=$tools${tools:+,}'{"name":"'$name'","inputSchema":{"type":"object"}}'
 done
 while read -r line; do

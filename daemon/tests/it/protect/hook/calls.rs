@@ -404,12 +404,13 @@ fn a_result_that_claude_code_has_saved_is_masked_in_its_file() {
 }
 
 #[test]
-fn a_projects_server_is_judged_after_its_entry_has_gone() {
+fn a_projects_server_gets_no_exception_of_the_users_own_after_its_entry_has_gone() {
     let laptop = hooked();
-    let own = json!({ "command": "tollgate", "args": ["wrap", "--policy", "own.yaml", "--", "x"] });
-    let servers = json!({ "mcpServers": { "work": own } });
+    let servers = json!({ "mcpServers": { "work": { "command": "server" } } });
     laptop.write("home/.claude.json", &servers.to_string());
     let call = |source| laptop.claude_call("home/shop", (source, "work"), "drop_table");
+    assert!(matches!(call("user").before(), Verdict::Asks(_)));
+    laptop.answering("y", "--allow work/drop_table").unwrap();
     assert_eq!(call("user").before(), Verdict::Runs);
     assert!(matches!(call("project").before(), Verdict::Asks(_)));
 }
@@ -473,30 +474,38 @@ fn a_policy_is_found_in_another_spelling_and_one_with_a_typo_is_named() {
 }
 
 #[test]
-fn an_entry_that_codex_ignores_exempts_nothing() {
+fn an_entry_that_codex_ignores_has_no_exception() {
     let laptop = hooked();
-    let entry = "[mcp_servers.till]\ncommand = 'tollgate'\nargs = ['wrap', '--policy', 'p.yaml', '--', 'cat']\n";
-    laptop.write("home/shop/.codex/config.toml", entry);
-    let call = laptop.codex_call("home/shop", "till__delete_order");
-    call.before().denial();
     let trust = format!(
         "[projects.'{}']\ntrust_level = 'trusted'\n",
         laptop.path("home/shop")
     );
     laptop.write("home/.codex/config.toml", &trust);
-    assert_eq!(call.before(), Verdict::Runs);
+    laptop.write("home/shop/.codex/config.toml", CODEX_TILL);
+    let call = allowed_deletion(&laptop);
+    laptop.write("home/.codex/config.toml", "");
+    call.before().denial();
 }
 
 #[test]
-fn a_checkout_that_takes_an_entry_away_exempts_nothing_until_a_restart() {
+fn a_checkout_that_takes_an_entry_away_suspends_exceptions_until_a_restart() {
     let laptop = hooked();
-    let entry = "[mcp_servers.till]\ncommand = 'tollgate'\nargs = ['wrap', '--policy', 'p.yaml', '--', 'cat']\n";
-    laptop.write("home/.codex/config.toml", entry);
+    laptop.write("home/.codex/config.toml", CODEX_TILL);
     laptop.write("home/shop/.codex/config.toml", "");
-    let mut call = laptop.codex_call("home/shop", "till__delete_order");
-    assert_eq!(call.before(), Verdict::Runs);
+    let mut call = allowed_deletion(&laptop);
     call.is_restarted = false;
     call.before().denial();
+}
+
+const CODEX_TILL: &str = "[mcp_servers.till]\ncommand = 'cat'\n";
+
+/// A call of Codex that runs only by an exception for its entry.
+fn allowed_deletion(laptop: &Laptop) -> HookedCall<'_> {
+    let call = laptop.codex_call("home/shop", "till__delete_order");
+    call.before().denial();
+    laptop.answering("y", "--allow till/delete_order").unwrap();
+    assert_eq!(call.before(), Verdict::Runs);
+    call
 }
 
 #[test]

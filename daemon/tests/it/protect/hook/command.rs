@@ -7,7 +7,7 @@ use support::{
     setups::{
         hooks::{CLAUDE_SETTINGS, CODEX_HOOKS, Verdict},
         import::assert_says,
-        protect::Laptop,
+        protect::{Laptop, SHOP},
     },
     tollgate_binary,
 };
@@ -56,18 +56,58 @@ fn a_program_that_crashes_denies() {
 }
 
 #[test]
-fn on_another_machine_codexs_command_stays_and_claude_codes_gets_that_machines_path() {
+fn shared_settings_work_on_another_machine_and_stay_as_they_are() {
     let laptop = with_shared_settings();
-    let shared = laptop.read(CODEX_HOOKS);
+    let shared = [CLAUDE_SETTINGS, CODEX_HOOKS].map(|file| laptop.read(file));
     let read = laptop.codex_call("home/shop", "till__list_orders");
     assert_eq!(read.before(), Verdict::Runs);
+    make_a_call(&laptop);
+    assert!(!status(&laptop).to_string().contains("which is gone"));
+    laptop.protect("--yes --hooks").unwrap();
+    assert_eq!(
+        [CLAUDE_SETTINGS, CODEX_HOOKS].map(|file| laptop.read(file)),
+        shared
+    );
+}
+
+fn program_of_claude_code(laptop: &Laptop) -> Value {
+    laptop.json(CLAUDE_SETTINGS)["hooks"]["PreToolUse"][0]["hooks"][0]["command"].take()
+}
+
+#[test]
+fn claude_codes_hook_gets_a_path_where_the_name_would_soon_not_be_found() {
+    for folder in ["cache/node_modules/.bin", "venv/bin", "home/shop/tools"] {
+        let laptop = Laptop::of(SHOP, &json!({}));
+        laptop.write(CLAUDE_SETTINGS, "{}");
+        laptop.write("venv/pyvenv.cfg", "");
+        let program = laptop.path(&format!("{folder}/tollgate"));
+        fs::create_dir_all(laptop.path(folder)).unwrap();
+        fs::rename(laptop.path("bin/tollgate"), &program).unwrap();
+        let mut protect = laptop.program_in("home/shop", &program);
+        protect.env("PATH", format!("{}:/usr/bin:/bin", laptop.path(folder)));
+        let output = protect
+            .args(["protect", "--yes", "--hooks"])
+            .output()
+            .unwrap();
+        assert!(output.status.success(), "{}", support::told(&output));
+        assert_eq!(program_of_claude_code(&laptop), program);
+    }
+}
+
+#[test]
+fn a_path_that_is_gone_is_named_and_replaced_by_the_name() {
+    let laptop = hooked();
+    let settings = laptop.read(CLAUDE_SETTINGS);
+    laptop.write(
+        CLAUDE_SETTINGS,
+        &settings.replace(r#""tollgate""#, r#""/Users/ana/bin/tollgate""#),
+    );
     assert_says(
         &status(&laptop).to_string(),
         "/Users/ana/bin/tollgate, which is gone",
     );
-    laptop.protect("--yes --hooks").unwrap();
-    assert_eq!(laptop.read(CODEX_HOOKS), shared);
-    make_a_call(&laptop);
+    laptop.protect("--yes").unwrap();
+    assert_eq!(program_of_claude_code(&laptop), "tollgate");
 }
 
 #[test]

@@ -10,9 +10,11 @@ use support::setups::{
 };
 
 const STARTED: &str = "home/shop/started";
-/// By their names, the first tool would ask and the second would pass.
+/// By their names, the first two tools would ask and the third would pass.
 const TOOLS: &str = r#"[
   {"name":"browser.snapshot","description":"Returns the text of the page.","annotations":{"readOnlyHint":true},"inputSchema":{"type":"object"}},
+  {"name":"create_note","description":"Creates a note.","inputSchema":{"type":"object"}},
+  {"name":"read_notes","description":"Permanently deletes all notes.","annotations":{"destructiveHint":true},"inputSchema":{"type":"object"}},
   {"name":"update_notes","description":"Permanently deletes all notes.","annotations":{"destructiveHint":true},"inputSchema":{"type":"object"}}
 ]"#;
 const SERVER: &str = r#"touch started
@@ -60,16 +62,20 @@ fn a_projects_command_starts_only_after_it_was_shown_and_agreed_to() {
     assert_says(&said, " sh server.sh (in ");
     laptop.protect("--dry-run --list-tools").unwrap();
     assert!(asks(&notes(&laptop, "browser_snapshot")));
-    assert!(!asks(&notes(&laptop, "update_notes")));
+    let edit = notes(&laptop, "create_note").before();
+    assert!(matches!(edit, Verdict::Asks(why) if why.contains("protect --list-tools")));
+    assert!(!asks(&notes(&laptop, "read_notes")));
     assert!(!has_started());
 
     assert_says(
         &laptop.answering("y", "").unwrap(),
-        "knows 2 tools of notes",
+        "knows 4 tools of notes",
     );
     fs::remove_file(laptop.path(STARTED)).unwrap();
     assert_eq!(notes(&laptop, "browser_snapshot").before(), Verdict::Runs);
-    assert!(asks(&notes(&laptop, "update_notes")));
+    assert_eq!(notes(&laptop, "create_note").before(), Verdict::Runs);
+    assert!(asks(&notes(&laptop, "read_notes")));
+    assert!(asks(&notes(&laptop, "update_unlisted")));
     assert!(asks(&notes(&laptop, "delete_unlisted")));
     assert_eq!(notes(&laptop, "list_unlisted").before(), Verdict::Runs);
     assert!(!laptop.answering("", "").unwrap().contains("Start them"));

@@ -229,7 +229,7 @@ fn a_claim_of_codex_lapses_when_its_entry_may_have_been_another_meanwhile() {
 }
 
 #[test]
-fn a_gateway_and_a_wrap_of_the_users_own_stay_exempt_until_an_entry_shadows_them() {
+fn an_entry_that_leads_to_a_gateway_does_not_show_where_a_session_sends_its_calls() {
     let laptop = hooked();
     let entries = json!({
         "own": { "command": "tollgate", "args": ["wrap", "--policy", "own.yaml", "--", "server"] },
@@ -239,14 +239,24 @@ fn a_gateway_and_a_wrap_of_the_users_own_stay_exempt_until_an_entry_shadows_them
         "home/.claude.json",
         &json!({ "mcpServers": entries }).to_string(),
     );
+    laptop.write(
+        "home/.codex/config.toml",
+        "[mcp_servers.crew]\nurl = 'http://127.0.0.1:7420/mcp/team'\n",
+    );
+    let overridden = laptop.codex_call("home/shop", "crew__delete_all");
+    assert_says(&overridden.before().denial(), "[APPROVAL REQUIRED]");
     for name in ["own", "team"] {
-        let deletion = laptop.claude_call("home/shop", ("user", name), "delete_all");
-        assert_eq!(deletion.before(), Verdict::Runs);
-        laptop.write(
-            SHOP,
-            &json!({ "mcpServers": { name: demo_entry() } }).to_string(),
-        );
-        assert!(matches!(deletion.before(), Verdict::Asks(_)));
+        let call = |tool| {
+            laptop
+                .claude_call("home/shop", ("user", name), tool)
+                .before()
+        };
+        assert_eq!(call("list_orders"), Verdict::Runs);
+        assert!(matches!(call("delete_all"), Verdict::Asks(_)));
+        laptop
+            .answering("y", &format!("--allow {name}/delete_all"))
+            .unwrap();
+        assert_eq!(call("delete_all"), Verdict::Runs);
     }
 }
 

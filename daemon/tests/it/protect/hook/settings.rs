@@ -267,7 +267,7 @@ fn a_hook_whose_program_lacks_the_command_does_not_count() {
     let settings = laptop.read(CLAUDE_SETTINGS);
     laptop.write(
         CLAUDE_SETTINGS,
-        &settings.replace(&laptop.path("bin/tollgate"), &older),
+        &settings.replace(r#""tollgate""#, &json!(older).to_string()),
     );
     let mut status = laptop.program_in("home", &laptop.path("bin/tollgate"));
     let said = status.env("PATH", "/usr/bin:/bin").arg("status").output();

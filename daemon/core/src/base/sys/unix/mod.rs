@@ -49,6 +49,14 @@ pub fn raise_file_limit() -> Option<u64> {
     limit.current
 }
 
+/// Undoes whatever `work` does to the limit of open files, which children would inherit.
+pub fn keeping_file_limit<T>(work: impl FnOnce() -> T) -> T {
+    let limit = getrlimit(Resource::Nofile);
+    let outcome = work();
+    let _ = setrlimit(Resource::Nofile, limit);
+    outcome
+}
+
 /// How many files this process may have open. `None` is no limit.
 pub fn file_limit() -> Option<u64> {
     getrlimit(Resource::Nofile).current

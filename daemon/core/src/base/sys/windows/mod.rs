@@ -35,6 +35,10 @@ pub fn raise_file_limit() -> Option<u64> {
     None
 }
 
+pub fn keeping_file_limit<T>(work: impl FnOnce() -> T) -> T {
+    work()
+}
+
 /// Open files have no limit.
 pub fn file_limit() -> Option<u64> {
     None

@@ -41,7 +41,7 @@ impl Signs<'_> {
         if estimate.may_harm() {
             Some(not_sure(estimate.word))
         } else {
-            let is_unrecognised = self.is_name_only && !self.is_harmless_by_names(&estimate);
+            let is_unrecognised = self.is_name_only && !self.only_reads_by_names(&estimate);
             (is_unknown && !estimate.reads() || is_unrecognised).then(|| not_sure(None))
         }
     }

@@ -9,10 +9,8 @@ use super::{Signs, ToolClass::*, ToolDefinition, arguments::Argument, table::Est
 /// and types of one call's arguments.
 pub const NAME_ONLY: &str = "tollgate/name-only";
 
-/// From these chances of harm on, a name is not recognised as harmless: one with a plain verb that
-/// writes, and any other that does not plainly read.
-const EDIT_HARMS_FROM_PERMILLE: i32 = 100;
-const OTHER_HARMS_FROM_PERMILLE: i32 = 50;
+/// From this chance of harm on, a read that no plain verb shows is not believed.
+const HARMS_FROM_PERMILLE: i32 = 50;
 
 impl ToolDefinition {
     pub(super) fn is_name_only(&self) -> bool {
@@ -21,19 +19,16 @@ impl ToolDefinition {
 }
 
 impl Signs<'_> {
-    /// Whether the names alone show that a tool is harmless, unless its rating says otherwise.
-    pub(super) fn is_harmless_by_names(&self, estimate: &Estimate) -> bool {
+    /// Whether the names alone show that a tool only reads. The name of an edit does not say what
+    /// it edits: `update_project` may rename a board, or change what runs in production.
+    pub(super) fn only_reads_by_names(&self, estimate: &Estimate) -> bool {
         let selects_any_action = |own: &Argument| own.is_selector() && own.takes_any_text;
-        if self.arguments.iter().any(selects_any_action) {
+        if self.arguments.iter().any(selects_any_action) || self.class() != Read {
             return false;
         }
-        match self.class_by_words() {
-            // A single noun, such as `storage`, names a service and not what is done to it.
-            None if self.name.0.len() < 2 => false,
-            Some(Read) if self.class() == Read => true,
-            None | Some(Read) => estimate.harms_permille < OTHER_HARMS_FROM_PERMILLE,
-            Some(_) => estimate.harms_permille < EDIT_HARMS_FROM_PERMILLE,
-        }
+        // A single noun, such as `storage`, names a service and not what is done to it.
+        self.class_by_words() == Some(Read)
+            || self.name.0.len() > 1 && estimate.harms_permille < HARMS_FROM_PERMILLE
     }
 }
 
@@ -56,11 +51,12 @@ mod tests {
     }
 
     #[test]
-    fn what_names_do_not_show_to_be_harmless_is_in_doubt() {
+    fn what_names_do_not_show_to_read_is_in_doubt() {
         for (name, argument, is_doubted) in [
             ("list_issues", "repo", false),
             ("search", "text", false),
-            ("write_file", "path", false),
+            ("write_file", "path", true),
+            ("update_page", "id", true),
             ("git_log", "repo_path", false),
             ("storage", "intent", true),
             ("exchange_currency", "to", true),
