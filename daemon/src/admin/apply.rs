@@ -9,12 +9,13 @@ use super::{
     operate::{ChangeError, ChangePart, ChangeResult, audited, audited_with_parts},
     quorum,
 };
+use crate::config::documents::StoredGrant;
 use crate::{
     clock,
     control::{
         Objection, WriteError, Writer, can_commit_all,
         changes::{audit_detail, compare_stored, sentences},
-        plan::{Action, Plan, is_for_people, plan, plan_new, revokes, with_files},
+        plan::{Action, Plan, plan, plan_new, with_files},
     },
 };
 use ::cluster::handle::Error;
@@ -39,10 +40,11 @@ const REMARKS_MAX: usize = 100;
 const DIFFERENCES_MAX: usize = 1_000;
 
 fn is_same_grant(change: &Change, stored: &proto::control::Control) -> bool {
-    let read = |body: Option<&[u8]>| serde_json::from_slice::<serde_json::Value>(body?).ok();
     let present = stored.get(change.kind, &change.name);
-    let present = read(present.and_then(|own| own.body.as_deref()));
-    change.kind == Kind::Grant && present.is_some() && present == read(change.body.as_deref())
+    let both = present
+        .and_then(StoredGrant::of)
+        .zip(StoredGrant::put_by(change));
+    both.is_some_and(|(present, new)| present.to_json() == new.to_json())
 }
 
 pub(super) async fn apply(
@@ -301,6 +303,7 @@ async fn commit(
 }
 
 fn shown((action, change): &(Action, Change)) -> AppliedChange {
+    let of_people = StoredGrant::put_by(change).filter(StoredGrant::is_for_people);
     let action = match action {
         Action::Create => "create",
         Action::Update => "update",
@@ -311,7 +314,7 @@ fn shown((action, change): &(Action, Change)) -> AppliedChange {
         kind: change.kind,
         name: change.name.clone(),
         action: action.to_owned(),
-        for_people: is_for_people(change),
-        revokes_people: is_for_people(change) && revokes(change),
+        for_people: of_people.is_some(),
+        revokes_people: of_people.is_some_and(|grant| grant.fields.revoked),
     }
 }

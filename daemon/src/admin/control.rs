@@ -12,7 +12,8 @@ use super::{
 };
 use crate::{
     clock,
-    control::{Objection, WriteError, Writer, changes, edit},
+    config::documents::{StoredGrant, change::GrantChange},
+    control::{Objection, WriteError, Writer, changes},
 };
 use ::cluster::handle::Error;
 use http::StatusCode;
@@ -48,7 +49,7 @@ pub(super) async fn put(
         let target = (action, name);
         return change_policy(state, caller, &writer, target, document, request.if_version).await;
     }
-    let object: serde_json::Map<_, _> = serde_json::from_slice(document).map_err(|error| {
+    serde_json::from_slice::<serde_json::Map<_, _>>(document).map_err(|error| {
         let a_kind = api::a_kind(kind);
         (
             StatusCode::UNPROCESSABLE_ENTITY,
@@ -59,10 +60,8 @@ pub(super) async fn put(
         Kind::Server => super::masked::restored(state, name, document)?,
         _ => document.to_vec(),
     };
-    let revokes = kind == Kind::Grant
-        && object
-            .get("revoked")
-            .is_some_and(|revoked| *revoked == true);
+    let revokes =
+        kind == Kind::Grant && StoredGrant::read(&document).is_ok_and(|grant| grant.fields.revoked);
     let writer = writer(state, caller);
     let change = async {
         let cleared = super::leftovers::clear(state, (kind == Kind::Grant).then_some(name)).await;
@@ -174,7 +173,7 @@ pub(super) async fn rotate(
     let now_ms = now.unix_ms.max(state.cluster.ledger_ms(now));
     let until_ms = (request.overlap_ms > 0).then(|| now_ms.saturating_add(request.overlap_ms));
     let writer = writer(state, caller);
-    let rotated = |body: &[u8]| edit::rotate(body, token, now_ms, until_ms);
+    let rotated = |grant: &mut StoredGrant| Ok(grant.rotate(token, now_ms, until_ms)?);
     let change = writer.edit_grant(&request.name, true, rotated);
     let target = ("grant.rotate", Kind::Grant, &*request.name);
     let written = written(state, caller, target, change).await?;
@@ -187,8 +186,18 @@ pub(super) async fn amend(
     request: api::Amend,
 ) -> Result<Written, AdminError> {
     let writer = writer(state, caller);
-    let amended = |body: &[u8]| edit::amend(body, &request);
-    let change = writer.edit_grant(&request.name, true, amended);
+    let terms = GrantChange::read(&request).map_err(|errors| {
+        let lines = errors
+            .iter()
+            .map(|error| format!("`{}`: {}", error.field, error.message));
+        WriteError::Objection(Objection::Unreadable(lines.collect::<Vec<_>>().join("\n")))
+    });
+    // A change with wrong values is recorded too.
+    let change = async {
+        let terms = terms?;
+        let amended = |grant: &mut StoredGrant| Ok(terms.apply(grant)?);
+        writer.edit_grant(&request.name, true, amended).await
+    };
     let target = ("grant.amend", Kind::Grant, &*request.name);
     let written = written(state, caller, target, change).await?;
     if request.without.is_empty() {
@@ -204,7 +213,7 @@ pub(super) async fn revoke(
 ) -> Result<Written, AdminError> {
     let writer = writer(state, caller);
     // Not checked first: a revocation only removes rights, whatever else is wrong with the grant.
-    let change = writer.edit_grant(&request.name, false, edit::revoke);
+    let change = writer.edit_grant(&request.name, false, |grant| Ok(grant.revoke()?));
     let target = ("grant.revoke", Kind::Grant, &*request.name);
     if request.skip_confirmation {
         return written_here(state, caller, target, change).await;

@@ -9,14 +9,10 @@ use super::{
 };
 use crate::{
     clock,
-    control::{WriteError, edit},
+    config::documents::{StoredGrant, change::GrantChange},
+    control::WriteError,
 };
-use proto::{
-    admin::{control::Amend, people::AdminRole},
-    command::Role,
-    control::Kind,
-    time::rfc3339,
-};
+use proto::{admin::people::AdminRole, command::Role, control::Kind};
 use std::{sync::Arc, time::Duration};
 use tokio::time::timeout;
 
@@ -47,14 +43,11 @@ async fn store_passed(state: &AdminState) {
         return;
     }
     for (id, end) in passed {
-        let expiry = (end.at_ms > 0).then(|| Amend {
-            expires: Some(rfc3339(end.at_ms)),
-            ..Amend::default()
-        });
-        let ended = |document: &[u8]| match &expiry {
+        let expiry = (end.at_ms > 0).then(|| GrantChange::ending_at(end.at_ms));
+        let ended = |document: &mut StoredGrant| match &expiry {
             _ if !end.is_of(document) => Err(WriteError::Unknown),
-            Some(expiry) => edit::amend(document, expiry),
-            None => edit::revoke(document),
+            Some(expiry) => Ok(expiry.apply(document)?),
+            None => Ok(document.revoke()?),
         };
         let change = async {
             let written = writer.edit_grant(id, false, ended).await;

@@ -2,13 +2,10 @@
 //! files still have it. `control::imported` has the rule.
 
 use super::{AdminState, fleet, reload::reload_files};
+use crate::config::documents::StoredGrant;
 use crate::{
     config::{GrantDocument, Loaded, Surroundings, grant_entry, resource},
-    control::{
-        WriteError, Writer,
-        imported::{leftovers, replaced_token},
-        plan::Action,
-    },
+    control::{WriteError, Writer, imported::leftovers, plan::Action},
 };
 use futures_util::{StreamExt as _, stream};
 use proto::{
@@ -35,10 +32,8 @@ impl StoredImport {
     fn of(state: &AdminState, id: &str) -> Option<Self> {
         let control = state.cluster.control().borrow().clone();
         let stored = control.get(Kind::Grant, id)?;
-        let body = stored
-            .body
-            .as_deref()
-            .filter(|body| replaced_token(body).is_some())?;
+        StoredGrant::of(stored)?.replaced_token()?;
+        let body = stored.body.as_deref()?;
         let files = state.reload_state.files()?;
         let grant = resource::grant(id, body, Surroundings::new(&files)).value?;
         Some(Self {
@@ -155,7 +150,7 @@ pub(super) async fn prepare(
         if (*action, change.kind) == (Action::Delete, Kind::Grant) {
             check_delete(state, &change.name).await?;
         }
-        writer.complete_grant(change);
+        writer.complete(change);
     }
     Ok(())
 }

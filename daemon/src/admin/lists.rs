@@ -2,9 +2,10 @@
 //! and only those that are shown are written out.
 
 use super::{AdminState, error::AdminError, guard::Caller, masked::mask, show};
+use crate::config::documents::StoredGrant;
 use crate::{
     clock,
-    config::without_secrets,
+    config::{documents, without_secrets},
     view::{DefinedIn, Grant, Server, View},
 };
 use http::StatusCode;
@@ -163,13 +164,10 @@ impl Row<'_> {
 
     /// A grant that is not active may become so again, so a revocation by label must find it.
     fn label_of_inactive(&self) -> Option<String> {
-        let body = self
-            .stored
-            .filter(|_| self.active.is_none())?
-            .body
-            .as_deref()?;
-        let document: serde_json::Value = serde_json::from_slice(body).ok()?;
-        document["label"].as_str().map(str::to_owned)
+        if self.active.is_some() {
+            return None;
+        }
+        Some(StoredGrant::of(self.stored?)?.fields.label?.value)
     }
 }
 
@@ -305,8 +303,8 @@ fn masked(kind: Kind, body: &[u8], caller: &Caller) -> String {
     if kind == Kind::Policy {
         return String::from_utf8_lossy(body).into_owned();
     }
-    let Ok(mut document) = serde_json::from_slice::<Value>(body) else {
-        return "(not JSON)".to_owned();
+    let Some(mut document) = documents::respelled(kind, body) else {
+        return "(cannot be read)".to_owned();
     };
     mask(&mut document);
     if kind == Kind::Server && !caller.sees_settings() {

@@ -2,6 +2,7 @@
 //! server's document that returns with them untouched.
 
 use super::{AdminState, error::AdminError, show};
+use crate::config::documents::respelled;
 use http::StatusCode;
 use proto::control::Kind;
 use serde_json::Value;
@@ -30,12 +31,12 @@ pub(super) fn restored(
     name: &str,
     document: &[u8],
 ) -> Result<Vec<u8>, AdminError> {
-    let Ok(sent) = serde_json::from_slice::<Value>(document) else {
+    let Some(sent) = respelled(Kind::Server, document) else {
         return Ok(document.to_vec());
     };
     let control = state.cluster.control().borrow().clone();
     let stored = control.get(Kind::Server, name);
-    let stored = stored.and_then(|stored| serde_json::from_slice(stored.body.as_deref()?).ok());
+    let stored = stored.and_then(|stored| respelled(Kind::Server, stored.body.as_deref()?));
     let mut whole = sent.clone();
     restore(&mut whole, &stored.unwrap_or_default())
         .map_err(|why| (StatusCode::UNPROCESSABLE_ENTITY, why.to_owned()))?;

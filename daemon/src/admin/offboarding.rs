@@ -8,8 +8,8 @@ use super::{
     operate::{ChangeResult, audited},
     sign_ins,
 };
+use crate::config::documents::StoredGrant;
 use crate::{
-    control::edit::revocation,
     credentials::person_holder,
     identity::Listed,
     view::{View, split_grant_id},
@@ -41,14 +41,14 @@ pub(super) async fn offboard(
     // For the same reason the provider is told now, while the gateway has the refresh tokens.
     let mut done = sign_ins::end(state, caller, view, &listed, sign_ins, None).await?;
     let who = Who::offboarded(&listed.issuer, &listed.subject).map_err(bad)?;
-    let (id, document) = revocation(&who, &[format!("sub={}", listed.subject)]);
+    let (id, document) = StoredGrant::revocation(&who, &[format!("sub={}", listed.subject)]);
     let put = Put {
         kind: Kind::Grant,
         name: id.clone(),
         if_version: None,
         allow_shadow: false,
     };
-    let written = control::put(state, caller, put, document.to_string().as_bytes()).await?;
+    let written = control::put(state, caller, put, &document.to_bytes()).await?;
     // Whoever has signed in again meanwhile loses that too.
     let again = sign_ins::of_person(state, view, &listed).await?;
     let is_new = |sign_in: &SignIn| done.sign_ins.iter().all(|ended| ended.id != sign_in.id);

@@ -7,13 +7,25 @@ mod sheet;
 
 use crate::{
     clock,
-    config::{self, is_name, units::HumanDuration},
-    hash::hash_token,
+    config::{
+        self,
+        documents::{
+            StoredGrant,
+            change::{GrantChange, typed_end},
+            unplaced,
+        },
+        is_name,
+        units::HumanDuration,
+    },
+    hash::mint_token,
 };
-use anyhow::{Context, bail, ensure};
+use anyhow::{anyhow, ensure};
 use proto::{
-    grant::{TokenHash, encode_token},
-    time::{parse_rfc3339, rfc3339},
+    admin::{
+        FieldError,
+        control::{Amend, BudgetChange},
+    },
+    grant::TokenHash,
 };
 use serde_json::{Value, json};
 use std::{collections::BTreeMap, path::PathBuf, process::ExitCode};
@@ -66,8 +78,8 @@ struct BudgetArgs {
 }
 
 impl BudgetArgs {
-    fn change(&self) -> proto::admin::control::BudgetChange {
-        proto::admin::control::BudgetChange {
+    fn change(&self) -> BudgetChange {
+        BudgetChange {
             max: self.budget.clone(),
             per_person: self.budget_per_person.clone(),
             window: self.budget_window.clone(),
@@ -128,8 +140,8 @@ pub fn run(args: GrantArgs) -> anyhow::Result<ExitCode> {
     if let Some(table) = &new.csv {
         return many::for_files(table, &new);
     }
-    let (token, hash) = mint();
-    let stanza = stanza(&new, hash, clock::now().unix_ms)?;
+    let (token, hash) = mint_token();
+    let stanza = new.grant(hash, clock::now().unix_ms)?.stanza();
     if json {
         super::status::print_json(
             &json!({ "token": new.who.is_empty().then_some(token), "entry": stanza }),
@@ -144,66 +156,68 @@ pub fn run(args: GrantArgs) -> anyhow::Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// A new token, and the hash that the gateway keeps.
-pub(crate) fn mint() -> (String, TokenHash) {
-    let token = encode_token(&clock::random());
-    let hash = hash_token(token.as_bytes());
-    (token, hash)
+#[derive(Debug)]
+struct NewGrant {
+    id: String,
+    document: StoredGrant,
 }
 
-fn stanza(new: &New, hash: TokenHash, now_ms: u64) -> anyhow::Result<Value> {
-    let id = match (&new.id, &new.label) {
-        (Some(id), _) => id.clone(),
-        (None, label) => fresh_id(label.as_deref().unwrap_or("grant")),
-    };
-    ensure!(
-        is_name(&id),
-        "`{id}`: an id is 1 to 64 of A-Z a-z 0-9 _ . -"
-    );
-    check_label(new.label.as_deref())?;
-    let expires = new.expires.as_ref().map(|when| expiry(when, now_ms));
-    let servers = bindings(&new.servers, new.restricts)?;
-    let mut stanza = match new.who.is_empty() {
-        true => json!({ "id": id, "token_sha256": hash.to_string(), "servers": servers }),
-        false => json!({ "id": id, "who": people::who(&new.who)?.to_value(), "servers": servers }),
-    };
-    if let Some(set) = new.access.iter().find(|set| !is_name(set)) {
-        bail!("`{set}`: the name of an access set is 1 to 64 of A-Z a-z 0-9 _ . -");
+impl NewGrant {
+    /// Its entry in a file.
+    fn stanza(&self) -> Value {
+        let mut entry = self.document.clone();
+        entry.fields.id = unplaced(self.id.clone());
+        entry.to_json()
     }
-    if !new.access.is_empty() {
-        stanza["access"] = json!(new.access);
-    }
-    if new.restricts {
-        stanza["restricts"] = true.into();
-    }
-    if let Some(extended) = &new.extends {
-        stanza["extends"] = extended.as_str().into();
-    }
-    if !new.lifts.is_empty() {
-        stanza["lifts"] = json!(new.lifts);
-    }
-    if let Some(label) = &new.label {
-        stanza["label"] = label.as_str().into();
-    }
-    if let Some(expires) = expires.transpose()? {
-        stanza["expires"] = expires.into();
-    }
-    if let Some(hold) = new.hold_max {
-        stanza["hold_max"] = hold.to_string().into();
-    }
-    if let Some(keys) = stanza.as_object_mut() {
-        crate::control::edit::set_budget(keys, &new.budget.change()).map_err(anyhow::Error::msg)?;
-    }
-    Ok(stanza)
 }
 
-fn check_label(label: Option<&str>) -> anyhow::Result<()> {
-    let fits = |label: &str| label.len() <= 128 && !label.contains(char::is_control);
-    ensure!(
-        label.is_none_or(fits),
-        "a label has at most 128 bytes and no control characters"
-    );
-    Ok(())
+impl New {
+    /// `hash` is that of its token, unless it is for people.
+    fn grant(&self, hash: TokenHash, now_ms: u64) -> anyhow::Result<NewGrant> {
+        let id = match (&self.id, &self.label) {
+            (Some(id), _) => id.clone(),
+            (None, label) => fresh_id(label.as_deref().unwrap_or("grant")),
+        };
+        ensure!(
+            is_name(&id),
+            "`{id}`: an id is 1 to 64 of A-Z a-z 0-9 _ . -"
+        );
+        let terms = Amend {
+            servers: bindings(&self.servers, self.restricts)?,
+            access: Some(self.access.clone()),
+            label: self.label.clone(),
+            expires: end(self.expires.as_deref(), now_ms)?,
+            hold_max: self.hold_max.map(|hold| hold.to_string()),
+            budget: self.budget.change(),
+            ..Amend::default()
+        };
+        let mut document = checked(&terms)?.new_grant()?;
+        if self.who.is_empty() {
+            document.set_token(hash);
+        } else {
+            document.set_who(&people::who(&self.who)?);
+        }
+        document.fields.restricts = self.restricts;
+        document.fields.extends = self.extends.clone().map(unplaced);
+        document.fields.lifts.0 = self.lifts.iter().cloned().map(unplaced).collect();
+        Ok(NewGrant { id, document })
+    }
+}
+
+fn flag_error(error: &FieldError) -> String {
+    format!("--{}: {}", error.field.replace('_', "-"), error.message)
+}
+
+fn checked(terms: &Amend) -> anyhow::Result<GrantChange> {
+    GrantChange::read(terms).map_err(|errors| {
+        let lines: Vec<_> = errors.iter().map(flag_error).collect();
+        anyhow!(lines.join("; "))
+    })
+}
+
+fn end(typed: Option<&str>, now_ms: u64) -> anyhow::Result<Option<String>> {
+    let end = typed.map(|text| typed_end(text, now_ms)).transpose();
+    end.map_err(|error| anyhow!(flag_error(&error)))
 }
 
 /// Servers with their policies, from `SERVER` and `SERVER=POLICY`.
@@ -255,21 +269,6 @@ fn id_words(label: &str) -> String {
     words.join("-").chars().take(64).collect()
 }
 
-fn expiry(when: &str, now_ms: u64) -> anyhow::Result<String> {
-    let at_ms = match when.parse::<HumanDuration>() {
-        Ok(from_now) => u64::try_from(from_now.0.as_millis())
-            .ok()
-            .and_then(|ms| now_ms.checked_add(ms))
-            .context("this is too far away")?,
-        Err(_) => match parse_rfc3339(when) {
-            Ok(at_ms) => at_ms,
-            Err(why) => bail!("--expires: {why}; or give a time from now such as 90d"),
-        },
-    };
-    ensure!(at_ms > now_ms, "--expires: that is in the past");
-    Ok(rfc3339(at_ms / 1_000 * 1_000))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -288,10 +287,10 @@ mod tests {
 
     #[test]
     fn a_stanza_is_what_the_configuration_reads() {
-        let (token, hash) = mint();
+        let (token, hash) = mint_token();
         assert!(proto::grant::is_token_shaped(token.as_bytes()));
         let new = new(Some("Ada's \"laptop\""), &["a", "b"], Some("90d"));
-        let stanza = stanza(&new, hash, 1_785_230_400_125).unwrap();
+        let stanza = new.grant(hash, 1_785_230_400_125).unwrap().stanza();
         let servers = json!({ "a": { "command": "cat" }, "b": { "command": "cat" } });
         let text = config::yaml(&json!({ "servers": servers, "grants": [stanza] }));
         let loaded = config::load_text(&text, Path::new("/"), 1).unwrap();
@@ -304,7 +303,7 @@ mod tests {
 
     #[test]
     fn wrong_arguments_are_refused() {
-        let (_, hash) = mint();
+        let (_, hash) = mint_token();
         for (new, why) in [
             (new(None, &["a b"], None), "a name is 1 to 64"),
             (new(None, &["a=", "b"], None), "a name is 1 to 64"),
@@ -313,9 +312,7 @@ mod tests {
             (new(None, &[], Some("2001-01-01T00:00:00Z")), "in the past"),
             (new(Some("a\nb"), &[], None), "control characters"),
         ] {
-            let error = stanza(&new, hash, 1_785_230_400_125)
-                .unwrap_err()
-                .to_string();
+            let error = new.grant(hash, 1_785_230_400_125).unwrap_err().to_string();
             assert!(error.contains(why), "{error}");
         }
         assert!(is_name(&fresh_id("")) && is_name(&fresh_id("é…")));

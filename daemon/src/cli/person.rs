@@ -1,6 +1,7 @@
 //! `tollgate person` and `tollgate whoami`
 
-use super::{grant::mint, status::Gateway, table::plain};
+use super::{status::Gateway, table::plain};
+use crate::hash::mint_token;
 use crate::{
     config::{self, is_name},
     hash::hash_token,
@@ -103,7 +104,7 @@ fn new(
         let own = chain.first().context("the file holds no certificate")?;
         entry["certificate_sha256"] = hash_token(own.as_ref()).to_string().into();
     } else {
-        let (text, hash) = mint();
+        let (text, hash) = mint_token();
         entry["token_sha256"] = hash.to_string().into();
         token = Some(text);
     }

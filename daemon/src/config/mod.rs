@@ -5,6 +5,7 @@
 //!                                                                      └─files─► watch ──changed──► load again
 //! ```
 
+pub mod documents;
 pub mod given_secrets;
 pub(crate) mod grant_entry;
 pub(crate) mod hidden_grants;

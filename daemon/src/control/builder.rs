@@ -19,6 +19,7 @@ use super::{
     file_ends::FileEnds,
     imported::{self, Leftover},
 };
+use crate::config::documents::StoredGrant;
 use crate::{
     config::{
         AccessSet, Entry, FileProblem, GrantDocument, Loaded, PolicyDocument, Rejected, Resources,
@@ -106,11 +107,7 @@ pub(super) fn conflicts(files: &Loaded, control: &Control) -> Vec<(Kind, String)
     let both = resources.filter(|resource| files.has(resource.kind, &resource.name));
     // The copy of an imported grant has its id on purpose.
     let both = both.filter(|resource| {
-        let body = resource
-            .body
-            .as_deref()
-            .filter(|_| resource.kind == Kind::Grant);
-        body.and_then(imported::replaced_token).is_none()
+        StoredGrant::of(resource).is_none_or(|grant| grant.replaced_token().is_none())
     });
     both.map(|resource| (resource.kind, resource.name.clone()))
         .collect()

@@ -4,6 +4,7 @@ use super::{
     builder::{ViewBuilder, WHY_MAX},
     imported,
 };
+use crate::config::documents::StoredGrant;
 use crate::{
     config::{
         self, FileProblem, Loaded, PATTERN_BYTES_MAX, Surroundings, hidden_grants, overlaps,
@@ -212,9 +213,9 @@ fn futile_revocation(grant: &Grant, files: &Loaded, control: &Control) -> Option
     let issuer = config::unknown_issuer(who, &files.view.auth)?;
     let stored = control
         .get(Kind::Grant, &grant.id)
-        .and_then(|stored| stored.body.as_deref());
-    let is_new =
-        !String::from_utf8_lossy(stored.unwrap_or_default()).contains(&format!("\"{issuer}\""));
+        .and_then(StoredGrant::of);
+    let before = stored.and_then(|stored| stored.who());
+    let is_new = before.is_none_or(|who| !who.values("iss").iter().any(|name| **name == *issuer));
     let place = resource::place(Kind::Grant, &grant.id);
     let verb = if grant.revoked {
         "revokes"
@@ -251,18 +252,18 @@ fn check_document(
         let why = "viewers can read a grant, so its id, label and claims must not contain a token";
         return Err(Objection::Unreadable(why.to_owned()));
     }
-    let replaced = |body: Option<&[u8]>| {
-        body.filter(|_| kind == Kind::Grant)
-            .and_then(imported::replaced_token)
-    };
     let stored = control.get(kind, name).and_then(|own| own.body.as_deref());
-    let is_copy = replaced(change.body.as_deref()).is_some_and(|token| {
-        replaced(stored) == Some(token) || imported::is_replaceable(&files.view, name, token)
+    let present = control.get(kind, name).and_then(StoredGrant::of);
+    let new = StoredGrant::put_by(change);
+    let replaced = new.as_ref().and_then(StoredGrant::replaced_token);
+    let is_copy = replaced.is_some_and(|token| {
+        present.as_ref().and_then(StoredGrant::replaced_token) == Some(token)
+            || imported::is_replaceable(&files.view, name, token)
     });
-    if let Some(body) = change.body.as_deref()
-        && let Some(original) =
-            replaced(Some(body)).and_then(|token| imported::original(&files.view, name, token))
-        && let Some(end) = imported::outlasts(original, stored, body, crate::clock::now().unix_ms)
+    let now_ms = crate::clock::now().unix_ms;
+    if let Some((new, token)) = new.as_ref().zip(replaced)
+        && let Some(original) = imported::original(&files.view, name, token)
+        && let Some(end) = imported::outlasts(original, present.as_ref(), new, now_ms)
         && let Some(place) = files.grant_places.get(name)
     {
         return Err(Objection::Taken(format!(

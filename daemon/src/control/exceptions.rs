@@ -1,10 +1,7 @@
 //! What changes of the cluster have to heed because of stored exceptions.
 
-use crate::view::View;
-use proto::{
-    control::{Change, Kind},
-    doc,
-};
+use crate::{config::documents::StoredGrant, view::View};
+use proto::control::Change;
 
 /// The first version of the rules whose nodes read `extends`.
 const EXCEPTION_RULES: u32 = 10;
@@ -13,13 +10,7 @@ const NAMED_MAX: usize = 5;
 
 /// Whether a change stores an exception.
 pub(super) fn is_stored_by(change: &Change) -> bool {
-    let has_extends = |body: &[u8]| {
-        let grant = doc::decode_stored(body)
-            .ok()
-            .and_then(|text| doc::parse(&text).ok());
-        grant.is_some_and(|grant| grant.entry("extends").is_some())
-    };
-    change.kind == Kind::Grant && change.body.as_deref().is_some_and(has_extends)
+    StoredGrant::put_by(change).is_some_and(|grant| grant.fields.extends.is_some())
 }
 
 /// Why no exception can be stored yet. An older node would not activate it, and the person would

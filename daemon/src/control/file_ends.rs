@@ -1,10 +1,10 @@
 //! Remembers in the data directory what no edit of the files may undo, not even while the node is
 //! down: which tokens have moved out of them, and when they end a grant that has moved.
 
-use super::imported::{Leftover, leftovers, replaced_token};
+use super::imported::{Leftover, leftovers};
 use crate::{
     clock,
-    config::{GrantDocument, Loaded},
+    config::{GrantDocument, Loaded, documents::StoredGrant},
     state_file::StateFile,
 };
 use proto::{
@@ -48,8 +48,10 @@ struct StoredEnds {
 
 impl FileEnd {
     /// Whether it ends the grant that has this document.
-    pub(crate) fn is_of(&self, document: &[u8]) -> bool {
-        replaced_token(document).is_some_and(|token| token.to_string() == self.replaces)
+    pub(crate) fn is_of(&self, document: &StoredGrant) -> bool {
+        document
+            .replaced_token()
+            .is_some_and(|token| token.to_string() == self.replaces)
     }
 }
 
@@ -144,10 +146,8 @@ impl FileEnds {
 
     pub(super) fn forget_deleted(&mut self, control: &Control) {
         self.known.grants.retain(|id, end| {
-            let body = control
-                .get(Kind::Grant, id)
-                .and_then(|own| own.body.as_deref());
-            control.version() < end.control || body.is_some_and(|body| end.is_of(body))
+            let grant = control.get(Kind::Grant, id).and_then(StoredGrant::of);
+            control.version() < end.control || grant.is_some_and(|grant| end.is_of(&grant))
         });
     }
 }

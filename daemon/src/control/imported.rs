@@ -10,18 +10,16 @@
 use crate::{
     config::{
         GrantDocument, Loaded,
+        documents::{StoredGrant, unplaced},
         grant_entry::GrantEntry,
-        resource::{APPLIED, GENERATION},
     },
     view::{DefinedIn, Grant, View},
 };
 use proto::{
     grant::{TokenHash, is_imported},
-    time::{parse_rfc3339, rfc3339},
+    time::rfc3339,
 };
-use serde_json::{Map, Value, json};
-
-type Object = Map<String, Value>;
+use serde_json::json;
 
 /// An entry of this node's files that has the id or the replaced token of a stored grant.
 pub(crate) struct Leftover<'a> {
@@ -85,17 +83,21 @@ impl Leftover<'_> {
 
     /// Whether it differs from the files before in a way that cannot apply.
     pub(super) fn is_edited_in_vain(&self, before: &Loaded) -> bool {
-        let terms = |entry| document(entry, &["expires", "revoked"]);
+        let terms = |entry| {
+            let mut grant = document(entry);
+            grant.fields.expires = None;
+            grant
+        };
         let is_needed_back =
             self.has_token && *self.id == *self.stored.id && lacks_entry(before, self.stored);
         let now = terms(self.entry);
         let is_edited = match before.grant_places.get(self.id) {
-            Some(former) => terms(former) != now,
+            Some(former) => terms(former).to_json() != now.to_json(),
             // A deployment brings back the entry that the gateway has removed.
             None if self.has_token && *self.id == *self.stored.id => {
                 let mut notes = before.moved_grants.iter();
                 let note = notes.rfind(|note| note["id"] == self.id);
-                note.is_some_and(|note| note.get("servers") != now.get("servers"))
+                note.is_some_and(|note| note["servers"] != json!(now.fields.servers))
             }
             None => true,
         };
@@ -109,22 +111,6 @@ pub(super) fn lacks_entry(files: &Loaded, stored: &GrantDocument) -> bool {
     token.is_some_and(|token| original(&files.view, &stored.id, token).is_none())
 }
 
-/// Gives a grant's new document the keys of the present one that the gateway has written.
-pub(super) fn inherit(present: &Object, new: &mut Object) {
-    new.shift_remove(GENERATION);
-    for key in ["replaces", "moved", APPLIED, GENERATION] {
-        if let Some(value) = present.get(key) {
-            new.insert(key.to_owned(), value.clone());
-        }
-    }
-}
-
-/// The token that a stored grant's document names under `replaces`.
-pub(crate) fn replaced_token(body: &[u8]) -> Option<TokenHash> {
-    let document: Value = serde_json::from_slice(body).ok()?;
-    TokenHash::parse(document["replaces"].as_str()?).ok()
-}
-
 /// The grant of a file that has this id and this token, unless that file revokes it.
 pub(super) fn original<'v>(view: &'v View, id: &str, token: TokenHash) -> Option<&'v Grant> {
     let grant = view.grants.get(&token)?;
@@ -135,19 +121,16 @@ pub(super) fn original<'v>(view: &'v View, id: &str, token: TokenHash) -> Option
 /// The end of the file's grant, if it makes this change to the copy useless.
 pub(super) fn outlasts(
     original: &Grant,
-    stored: Option<&[u8]>,
-    new: &[u8],
+    stored: Option<&StoredGrant>,
+    new: &StoredGrant,
     now_ms: u64,
 ) -> Option<String> {
     let end_ms = original.expires_ms?;
-    let end_of = |body: &[u8]| {
-        let document: Value = serde_json::from_slice(body).ok()?;
-        parse_rfc3339(document["expires"].as_str()?).ok()
-    };
-    let is_revoked = serde_json::from_slice::<Value>(new).is_ok_and(|own| own["revoked"] == true);
-    let is_extended = end_of(new).is_none_or(|own_ms| own_ms > end_ms)
-        && (stored == Some(new) || stored.is_none_or(|stored| end_of(stored) != end_of(new)));
-    (!is_revoked && (is_extended || end_ms <= now_ms)).then(|| rfc3339(end_ms))
+    let is_asked_for = stored.is_none_or(|stored| {
+        stored.expires_ms() != new.expires_ms() || stored.to_json() == new.to_json()
+    });
+    let is_extended = is_asked_for && new.expires_ms().is_none_or(|own_ms| own_ms > end_ms);
+    (!new.fields.revoked && (is_extended || end_ms <= now_ms)).then(|| rfc3339(end_ms))
 }
 
 /// Whether a first copy of that grant may be stored.
@@ -156,22 +139,26 @@ pub(super) fn is_replaceable(view: &View, id: &str, token: TokenHash) -> bool {
 }
 
 /// The document that stores an imported grant as its file has it.
-pub(super) fn copy(files: &Loaded, id: &str) -> Option<Vec<u8>> {
-    let mut document = document(files.grant_places.get(id)?, &["id", "revoked"]);
+pub(super) fn copy(files: &Loaded, id: &str) -> Option<StoredGrant> {
+    let mut document = document(files.grant_places.get(id)?);
     let mut tokens = files
         .view
         .grants
         .tokens_of(id)
         .filter(|(_, grant)| !grant.former);
     let (token, _) = tokens.find(|(token, _)| is_replaceable(&files.view, id, **token))?;
-    document.insert("replaces".into(), token.to_string().into());
-    Some(Value::Object(document).to_string().into_bytes())
+    document.fields.replaces = Some(unplaced(token.to_string()));
+    Some(document)
 }
 
-fn document(entry: &GrantEntry, without: &[&str]) -> Object {
-    let mut keys: Object = serde_json::from_str(&entry.written).unwrap_or_default();
-    keys.retain(|key, value| !without.contains(&&**key) && !value.is_null() && *value != json!([]));
-    keys
+/// An entry's keys as a new document, without its id and whether it is revoked.
+fn document(entry: &GrantEntry) -> StoredGrant {
+    let written = StoredGrant::read(entry.written.as_bytes()).unwrap_or_default();
+    let mut document = StoredGrant::default();
+    document.fields = written.fields;
+    document.fields.id = Default::default();
+    document.fields.revoked = false;
+    document
 }
 
 #[cfg(test)]

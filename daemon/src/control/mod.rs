@@ -15,7 +15,6 @@ pub mod access_changes;
 mod builder;
 pub(crate) mod changes;
 mod check;
-pub mod edit;
 mod exceptions;
 mod file_ends;
 pub(crate) mod imported;

@@ -8,7 +8,13 @@
 
 use crate::{
     clock,
-    config::resource::{APPLIED, place},
+    config::{
+        documents::{
+            DocumentFields, StoredAccess, StoredDocument, StoredGrant, UnreadableDocument, unplaced,
+        },
+        raw,
+        resource::place,
+    },
 };
 use proto::{
     admin::{
@@ -18,18 +24,12 @@ use proto::{
     control::{Change, Control, Kind, Resource},
     doc::{self, Node, Pos, Problem},
     grant::{TokenHash, is_token_shaped},
-    identity::Who,
     policy::Glob,
 };
-use serde_json::{Map, Value};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The keys of a grant that only the cluster has.
-const TOKEN_KEYS: [&str; 2] = ["token_sha256", "former_tokens"];
 /// Most problems that are reported at once.
 const PROBLEMS_MAX: usize = 100;
-
-type Object = Map<String, Value>;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Action {
@@ -71,7 +71,7 @@ pub fn plan(
                 let change = Change {
                     kind: *kind,
                     name: name.clone(),
-                    body: Some(body.into_bytes().into()),
+                    body: Some(body.into()),
                     expect: Some(stored.map_or(0, |stored| stored.version)),
                     by: by.to_owned(),
                 };
@@ -89,7 +89,8 @@ pub fn plan(
     for kind in [Kind::Server, Kind::Policy, Kind::Access, Kind::Grant] {
         let is_extra = |stored: &&Resource| {
             !files.contains_key(&(kind, stored.name.as_str()))
-                && (kind != Kind::Grant || stored_object(stored).is_some_and(|o| !is_revoked(&o)))
+                && (kind != Kind::Grant
+                    || StoredGrant::of(stored).is_some_and(|grant| !grant.is_revoked()))
         };
         let extra = control.iter(kind).filter(is_extra);
         let (imported, extra): (Vec<&Resource>, Vec<_>) =
@@ -114,9 +115,9 @@ pub fn plan(
                  `tollgate {} delete`", proto::admin::control::kind_command(kind)
             ));
         } else {
-            let restrictions = extra
-                .iter()
-                .filter(|own| restricts(kind, own.body.as_deref()));
+            let restrictions = extra.iter().filter(|stored| {
+                StoredGrant::of(stored).is_some_and(|grant| grant.is_restriction())
+            });
             plan.remarks
                 .extend(restrictions.map(|own| lifted(&own.name)));
             plan.changes.extend(extra.iter().map(|stored| {
@@ -180,10 +181,8 @@ pub fn plan_new(documents: &[Document], control: &Control, by: &str) -> Result<P
 
 /// A command that changes an imported grant stores it, which does not hand it over to a folder.
 fn is_only_imported(stored: &Resource) -> bool {
-    let grant = (stored.kind == Kind::Grant)
-        .then(|| stored_object(stored))
-        .flatten();
-    grant.is_some_and(|own| own.contains_key("replaces") && !own.contains_key(APPLIED))
+    StoredGrant::of(stored)
+        .is_some_and(|grant| grant.fields.replaces.is_some() && !grant.is_applied())
 }
 
 /// New servers are put before the sets that name them. Until a set's own change is made, its old patterns would cover them, so
@@ -192,28 +191,21 @@ fn guard(change: &Change, control: &Control, all: &[(Action, Change)]) -> Option
     let stored = control
         .get(change.kind, &change.name)
         .filter(|_| change.kind == Kind::Access)?;
-    let mut set = stored_object(stored)?;
-    let patterns: Vec<_> = set
-        .get("servers")?
-        .as_object()?
-        .keys()
-        .map(|pattern| Glob::new(pattern))
-        .collect();
+    let mut set = StoredAccess::read(stored.body.as_deref()?).ok()?;
+    let patterns = set.fields.servers.iter();
+    let patterns: Vec<_> = patterns.map(|(pattern, _)| Glob::new(pattern)).collect();
     let new = all
         .iter()
         .filter(|(action, new)| (*action, new.kind) == (Action::Create, Kind::Server));
     let covered = new
         .map(|(_, new)| new.name.as_str())
         .filter(|name| patterns.iter().any(|glob| glob.matches(name)));
-    let covered: Vec<Value> = covered.map(Value::from).collect();
+    let covered: Vec<_> = covered.map(|name| unplaced(name.to_owned())).collect();
     if covered.is_empty() {
         return None;
     }
-    set.entry("except")
-        .or_insert(Value::Array(Vec::new()))
-        .as_array_mut()?
-        .extend(covered);
-    let body = Some(Value::Object(set).to_string().into_bytes().into());
+    set.fields.except.extend(covered);
+    let body = Some(set.to_bytes().into());
     Some((
         Action::Update,
         Change {
@@ -226,9 +218,14 @@ fn guard(change: &Change, control: &Control, all: &[(Action, Change)]) -> Option
 /// Access is taken away first. After that, nothing is put before what it needs, nor deleted before what needs it.
 /// A restriction comes before the grants that it holds back, and goes after them.
 fn rank(action: Action, change: &Change, control: &Control) -> u8 {
-    let stored = control.get(change.kind, &change.name);
-    let body = change.body.as_deref().or_else(|| stored?.body.as_deref());
-    let is_restriction = restricts(change.kind, body);
+    let grant = match change.body {
+        Some(_) => StoredGrant::put_by(change),
+        None => control
+            .get(change.kind, &change.name)
+            .and_then(StoredGrant::of),
+    };
+    let is_restriction = grant.as_ref().is_some_and(StoredGrant::is_restriction);
+    let is_exception = grant.is_some_and(|grant| grant.fields.extends.is_some());
     match (action, change.kind) {
         (Action::Delete, Kind::Grant) if is_restriction => 7,
         (Action::Revoke | Action::Delete, Kind::Grant) => 0,
@@ -238,18 +235,9 @@ fn rank(action: Action, change: &Change, control: &Control) -> u8 {
         (_, Kind::Policy) => 2,
         (_, Kind::Access) => 3,
         (_, Kind::Grant) if is_restriction => 4,
-        (_, Kind::Grant) if super::exceptions::is_stored_by(change) => 6,
+        (_, Kind::Grant) if is_exception => 6,
         (_, Kind::Grant | Kind::Stop) => 5,
     }
-}
-
-fn restricts(kind: Kind, body: Option<&[u8]>) -> bool {
-    kind == Kind::Grant && body.is_some_and(is_restriction)
-}
-
-/// Whether a stored grant's document has `restricts`.
-pub(crate) fn is_restriction(body: &[u8]) -> bool {
-    serde_json::from_slice(body).is_ok_and(|grant| is_set(&grant, "restricts"))
 }
 
 /// What an operator is told who deletes a restriction.
@@ -264,182 +252,159 @@ fn change_of(
     document: &Document,
     stored: Option<&Resource>,
     remarks: &mut Vec<String>,
-) -> Result<Option<(Action, String)>, Vec<String>> {
+) -> Result<Option<(Action, Vec<u8>)>, Vec<String>> {
     let Document {
-        kind,
-        name,
-        file,
-        text,
+        kind, file, text, ..
     } = document;
     if has_token(text) {
         return Err(vec![format!(
             "{file}: it contains a token: remove it, and replace it with `tollgate grant rotate`"
         )]);
     }
-    let mut action = stored.map_or(Action::Create, |_| Action::Update);
-    if *kind == Kind::Policy {
-        // Git may check the same file out with other line ends.
-        let lines = |text: &str| text.replace("\r\n", "\n");
-        let body = stored.and_then(|stored| stored.body.as_deref());
-        let is_same = body.is_some_and(|body| lines(&String::from_utf8_lossy(body)) == lines(text));
-        return Ok((!is_same).then(|| (action, text.clone())));
-    }
-    let mut wanted = object(document)?;
-    let present = stored.map(|stored| {
-        let why = format!("{file}: the cluster's document cannot be read: delete it first");
-        stored_object(stored).ok_or(vec![why])
-    });
-    let present = present.transpose()?;
-    if *kind == Kind::Grant {
-        check_grant(document, &mut wanted)?;
-        match &present {
-            Some(present) if is_revoked(present) && is_revoked(&wanted) && has_who(&wanted) => {
-                let includes = |one, other| {
-                    who(one)
-                        .zip(who(other))
-                        .is_some_and(|(one, other)| one.includes(&other))
-                };
-                if includes(present, &wanted) {
-                    if *present != wanted {
-                        remarks.push(format!("{file}: the revocation `{name}` stays as it is stored: only `tollgate grant delete` lifts it"));
-                    }
-                    return Ok(None);
-                }
-                if !includes(&wanted, present) {
-                    return Err(vec![format!(
-                        "{file}: the revocation `{name}` can only gain people: keep those it has, or give the file another name"
-                    )]);
-                }
-                action = Action::Revoke;
-            }
-            Some(present) if is_revoked(present) => {
-                if !is_revoked(&wanted) {
-                    remarks.push(format!(
-                        "{file}: the grant `{name}` stays revoked: remove the file, or give it another name"
-                    ));
-                }
-                return Ok(None);
-            }
-            Some(present) if has_who(present) != has_who(&wanted) => {
-                return Err(vec![format!(
-                    "{file}: the grant `{name}` cannot change between tokens and `who`: give the file another name"
-                )]);
-            }
-            Some(present) => {
-                super::imported::inherit(present, &mut wanted);
-                if wanted.contains_key("replaces") && !is_revoked(&wanted) {
-                    wanted.insert(APPLIED.into(), true.into());
-                }
-                let tokens = present.iter().filter(|(key, _)| is_token_key(key));
-                wanted.extend(tokens.map(|(key, value)| (key.clone(), value.clone())));
-                if is_revoked(&wanted) {
-                    action = Action::Revoke;
-                }
-            }
-            None if has_who(&wanted) => {}
-            None => {
-                // Nobody has a token with this hash.
-                let unknown = TokenHash(clock::random());
-                wanted.insert(TOKEN_KEYS[0].into(), unknown.to_string().into());
-            }
+    let action = stored.map_or(Action::Create, |_| Action::Update);
+    Ok(match kind {
+        Kind::Grant => return change_of_grant(document, stored, remarks),
+        Kind::Access => {
+            let (wanted, present) = read::<raw::Access>(document, stored)?;
+            // In a set the order of patterns decides.
+            let order = |set: &StoredAccess| -> Vec<String> {
+                let patterns = set.fields.servers.iter();
+                patterns.map(|(pattern, _)| pattern.value.clone()).collect()
+            };
+            let present = present.filter(|present| order(present) == order(&wanted));
+            if_changed(action, &wanted, present.as_ref())
         }
-    }
-    // In a set the order of patterns decides.
-    let order = |set: &Object| set.get("servers").map(Value::to_string);
-    let is_same = present.is_some_and(|present| {
-        present == wanted && (*kind != Kind::Access || order(&present) == order(&wanted))
-    });
-    Ok((!is_same).then(|| (action, Value::Object(wanted).to_string())))
+        Kind::Server => {
+            let (wanted, present) = read::<raw::Server>(document, stored)?;
+            if_changed(action, &wanted, present.as_ref())
+        }
+        Kind::Policy | Kind::Stop => {
+            // Git may check the same file out with other line ends.
+            let lines = |text: &str| text.replace("\r\n", "\n");
+            let body = stored.and_then(|stored| stored.body.as_deref());
+            let is_same =
+                body.is_some_and(|body| lines(&String::from_utf8_lossy(body)) == lines(text));
+            (!is_same).then(|| (action, text.clone().into_bytes()))
+        }
+    })
 }
 
 /// Servers and grants are replicated as JSON, whatever they were written in.
-fn object(Document { file, text, .. }: &Document) -> Result<Object, Vec<String>> {
-    let lines = |problems: Vec<Problem>| -> Vec<String> {
-        let line = |found: &Problem| format!("{file}:{}: {}", found.at, found.message);
-        problems.iter().map(line).collect()
+fn if_changed<T: DocumentFields>(
+    action: Action,
+    wanted: &StoredDocument<T>,
+    present: Option<&StoredDocument<T>>,
+) -> Option<(Action, Vec<u8>)> {
+    let is_same = present.is_some_and(|present| present.to_json() == wanted.to_json());
+    (!is_same).then(|| (action, wanted.to_bytes()))
+}
+
+/// The folder's document, and the cluster's if it has one.
+fn read<T: DocumentFields>(
+    Document { file, text, .. }: &Document,
+    stored: Option<&Resource>,
+) -> Result<(StoredDocument<T>, Option<StoredDocument<T>>), Vec<String>> {
+    let wanted = StoredDocument::read(text.as_bytes()).map_err(|why| match why {
+        UnreadableDocument::Malformed(problems) => {
+            let line = |found: &Problem| format!("{file}:{}: {}", found.at, found.message);
+            problems.iter().map(line).collect()
+        }
+        UnreadableDocument::NoMapping(_) => vec![format!("{file}: {why}")],
+    })?;
+    let present = stored.map(|stored| {
+        StoredDocument::read(stored.body.as_deref().unwrap_or_default()).map_err(|_| {
+            vec![format!(
+                "{file}: the cluster's document cannot be read: delete it first"
+            )]
+        })
+    });
+    Ok((wanted, present.transpose()?))
+}
+
+fn change_of_grant(
+    document: &Document,
+    stored: Option<&Resource>,
+    remarks: &mut Vec<String>,
+) -> Result<Option<(Action, Vec<u8>)>, Vec<String>> {
+    let Document { name, file, .. } = document;
+    let (mut wanted, present) = read::<raw::Grant>(document, stored)?;
+    check_grant(document, &mut wanted)?;
+    let Some(present) = present else {
+        if !wanted.is_for_people() {
+            // Nobody has a token with this hash.
+            wanted.set_token(TokenHash(clock::random()));
+        }
+        return Ok(Some((Action::Create, wanted.to_bytes())));
     };
-    let node = doc::parse(text).map_err(lines)?;
-    match doc::from_node(&node).map_err(lines)? {
-        Value::Object(object) => Ok(object),
-        _ => Err(vec![format!(
-            "{file}: expected the keys of one server or grant, and found {}",
-            node.kind()
-        )]),
+    if present.is_revoked() && wanted.is_revoked() && wanted.is_for_people() {
+        return change_of_revocation(document, &wanted, &present, remarks);
     }
+    if present.is_revoked() {
+        if !wanted.is_revoked() {
+            remarks.push(format!(
+                "{file}: the grant `{name}` stays revoked: remove the file, or give it another name"
+            ));
+        }
+        return Ok(None);
+    }
+    if present.is_for_people() != wanted.is_for_people() {
+        return Err(vec![format!(
+            "{file}: the grant `{name}` cannot change between tokens and `who`: give the file another name"
+        )]);
+    }
+    wanted.inherit(&present);
+    if wanted.fields.replaces.is_some() && !wanted.is_revoked() {
+        wanted.set_applied();
+    }
+    wanted.fields.token_sha256 = present.fields.token_sha256.clone();
+    wanted.fields.former_tokens = present.fields.former_tokens.clone();
+    let action = if wanted.is_revoked() {
+        Action::Revoke
+    } else {
+        Action::Update
+    };
+    Ok(if_changed(action, &wanted, Some(&present)))
+}
+
+/// A stored revocation of people changes only to revoke more of them.
+fn change_of_revocation(
+    Document { name, file, .. }: &Document,
+    wanted: &StoredGrant,
+    present: &StoredGrant,
+    remarks: &mut Vec<String>,
+) -> Result<Option<(Action, Vec<u8>)>, Vec<String>> {
+    let includes = |one: &StoredGrant, other: &StoredGrant| {
+        let both = one.who().zip(other.who());
+        both.is_some_and(|(one, other)| one.includes(&other))
+    };
+    if includes(present, wanted) {
+        if present.to_json() != wanted.to_json() {
+            remarks.push(format!("{file}: the revocation `{name}` stays as it is stored: only `tollgate grant delete` lifts it"));
+        }
+        return Ok(None);
+    }
+    if !includes(wanted, present) {
+        return Err(vec![format!(
+            "{file}: the revocation `{name}` can only gain people: keep those it has, or give the file another name"
+        )]);
+    }
+    Ok(Some((Action::Revoke, wanted.to_bytes())))
 }
 
 /// Also removes an `id` that repeats the file's name.
-fn check_grant(document: &Document, grant: &mut Object) -> Result<(), Vec<String>> {
+fn check_grant(document: &Document, grant: &mut StoredGrant) -> Result<(), Vec<String>> {
     let Document { name, file, .. } = document;
-    if let Some(key) = grant.keys().find(|key| is_token_key(key)) {
+    if let Some(key) = grant.token_key() {
         return Err(vec![format!(
             "{file}: remove `{key}`: tokens stay in the gateway, where `tollgate grant rotate {name}` makes one"
         )]);
     }
-    match grant.shift_remove("id") {
+    match grant.take_id() {
         Some(id) if id != name.as_str() => Err(vec![format!(
             "{file}: `id` is {id}, but the file's name is the grant's id: rename the file, or remove `id`"
         )]),
         _ => Ok(()),
     }
-}
-
-fn who(grant: &Object) -> Option<Who> {
-    let (_, written) = grant
-        .iter()
-        .find(|(key, _)| key.eq_ignore_ascii_case("who"))?;
-    Who::read(written).ok()
-}
-
-/// Whether the change puts a grant that is for people, and so has no token.
-pub fn is_for_people(change: &Change) -> bool {
-    let grant = change
-        .body
-        .as_deref()
-        .filter(|_| change.kind == Kind::Grant);
-    grant
-        .and_then(|body| serde_json::from_slice(body).ok())
-        .is_some_and(|grant| has_who(&grant))
-}
-
-/// Whether the change puts a document that says `revoked: true`.
-pub fn revokes(change: &Change) -> bool {
-    let document = serde_json::from_slice::<Object>(change.body.as_deref().unwrap_or_default());
-    document
-        .iter()
-        .flatten()
-        .any(|(key, value)| key.eq_ignore_ascii_case("revoked") && *value == true)
-}
-
-pub(super) fn has_who(grant: &Object) -> bool {
-    let mut entries = grant.iter();
-    entries.any(|(key, value)| key.eq_ignore_ascii_case("who") && !value.is_null())
-}
-
-/// The reader of documents takes keys in any case.
-fn is_token_key(key: &str) -> bool {
-    TOKEN_KEYS
-        .iter()
-        .any(|wanted| key.eq_ignore_ascii_case(wanted))
-}
-
-/// Whatever does not plainly say that the grant is valid counts as a revocation.
-fn is_revoked(grant: &Object) -> bool {
-    is_set(grant, "revoked")
-}
-
-fn is_set(grant: &Object, flag: &str) -> bool {
-    let denies = |value: &Value| match value {
-        Value::Null | Value::Bool(false) => true,
-        Value::String(text) => text.eq_ignore_ascii_case("false"),
-        _ => false,
-    };
-    let mut entries = grant.iter();
-    entries.any(|(key, value)| key.eq_ignore_ascii_case(flag) && !denies(value))
-}
-
-fn stored_object(stored: &Resource) -> Option<Object> {
-    serde_json::from_slice(stored.body.as_deref()?).ok()
 }
 
 fn has_token(text: &str) -> bool {
@@ -485,7 +450,11 @@ fn same_place(json: &Node, file: &Node, at: &str) -> Option<Pos> {
             pairs.find_map(|(json, file)| same_place(json, file, at))
         }
         _ => json.entries().iter().find_map(|json| {
-            let file = file.entry(&json.key)?;
+            // The JSON has each key in its usual spelling.
+            let is_meant = |entry: &&doc::Entry| entry.key.eq_ignore_ascii_case(&json.key);
+            let file = file
+                .entry(&json.key)
+                .or_else(|| file.entries().iter().find(is_meant))?;
             match json.key_at.to_string() == at {
                 true => Some(file.key_at),
                 false => same_place(&json.value, &file.value, at),

@@ -4,14 +4,14 @@ use super::{
     builder::ViewBuilder,
     changes::Configuration,
     check::{Remark, check_changes},
-    plan::{is_for_people, plan, with_files},
+    plan::{plan, with_files},
 };
+use crate::config::documents::StoredGrant;
 use crate::{config::Loaded, hash::hash_token};
 use proto::{
     admin::control::Document,
-    control::{Change, Control, Kind},
+    control::{Change, Control},
 };
-use serde_json::Value;
 use std::collections::BTreeSet;
 
 /// What is served, and the remarks about the documents. An error has a line for each problem.
@@ -71,13 +71,11 @@ pub(crate) fn review(
 /// `apply` keeps a grant's token, so two folders must give it the same one to be compared.
 fn with_same_token(change: &Change) -> Change {
     let mut change = change.clone();
-    if change.kind == Kind::Grant
-        && !is_for_people(&change)
-        && let Ok(mut grant) =
-            serde_json::from_slice::<Value>(change.body.as_deref().unwrap_or_default())
+    if let Some(mut grant) = StoredGrant::put_by(&change)
+        && !grant.is_for_people()
     {
-        grant["token_sha256"] = hash_token(change.name.as_bytes()).to_string().into();
-        change.body = Some(grant.to_string().into_bytes().into());
+        grant.set_token(hash_token(change.name.as_bytes()));
+        change.body = Some(grant.to_bytes().into());
     }
     change
 }

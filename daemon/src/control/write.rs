@@ -2,11 +2,14 @@
 //! acknowledged when committed.
 
 use super::{
-    Objection, ReloadState, ViewRequest, exceptions, imported,
-    plan::{self, has_who},
+    Objection, ReloadState, ViewRequest, exceptions, imported, plan,
     shadow::{self, EndsEnforcement},
 };
-use crate::{clock, config::resource::GENERATION, view::ActiveView};
+use crate::{
+    clock,
+    config::documents::{self, StoredGrant, grant::UnfitGrant},
+    view::ActiveView,
+};
 use cluster::{
     handle::{Error, Handle, OperateResult},
     wire::Operate,
@@ -14,9 +17,8 @@ use cluster::{
 use proto::{
     admin::control::Written,
     control::{BODY_BYTES_MAX, Change, Control, Kind, Refusal, Resource},
-    grant::TokenHash,
 };
-use serde_json::{Map, Value};
+use serde_json::Value;
 use std::{cell::RefCell, sync::Arc, time::Duration};
 use tokio::{
     sync::{mpsc, oneshot},
@@ -69,6 +71,12 @@ pub enum WriteError {
     Unfit(String),
 }
 
+impl From<UnfitGrant> for WriteError {
+    fn from(why: UnfitGrant) -> Self {
+        Self::Unfit(why.to_string())
+    }
+}
+
 /// A document; `None` deletes it.
 type Body = Option<Arc<[u8]>>;
 
@@ -108,10 +116,12 @@ impl Writer<'_> {
         if_version: Option<u64>,
     ) -> Result<Written, WriteError> {
         self.must_exist(kind, name).await?;
-        let control = self.control();
-        let body = control.get(kind, name).and_then(|own| own.body.as_deref());
-        let is_copy = kind == Kind::Grant && body.and_then(imported::replaced_token).is_some();
-        let is_restriction = kind == Kind::Grant && body.is_some_and(plan::is_restriction);
+        let grant = self.control().get(kind, name).and_then(StoredGrant::of);
+        let is_copy = grant
+            .as_ref()
+            .and_then(StoredGrant::replaced_token)
+            .is_some();
+        let is_restriction = grant.is_some_and(|grant| grant.is_restriction());
         let checked = kind != Kind::Grant;
         let view = self.views.load().filter(|_| kind == Kind::Grant);
         let deleting = self.write(kind, name, if_version, checked, |_| Ok(None));
@@ -163,7 +173,7 @@ impl Writer<'_> {
         &self,
         name: &str,
         checked: bool,
-        edit: impl Fn(&[u8]) -> Result<Vec<u8>, WriteError>,
+        edit: impl Fn(&mut StoredGrant) -> Result<(), WriteError>,
     ) -> Result<Written, WriteError> {
         let copy = self
             .reloads
@@ -178,52 +188,56 @@ impl Writer<'_> {
             self.must_exist(Kind::Grant, name).await?;
         }
         self.write(Kind::Grant, name, None, checked, |known| {
-            let stored = known.and_then(|resource| resource.body.as_deref());
-            let body = stored.or(copy.as_deref());
-            let edited = edit(body.ok_or(WriteError::Unknown)?)?;
-            Ok(Some(edited.into()))
+            let mut grant = match known.and_then(|resource| resource.body.as_deref()) {
+                Some(body) => StoredGrant::read(body).map_err(|why| {
+                    WriteError::Unfit(format!(
+                        "its document cannot be read ({why}): put another, or delete it"
+                    ))
+                })?,
+                None => copy.clone().ok_or(WriteError::Unknown)?,
+            };
+            edit(&mut grant)?;
+            Ok(Some(grant.to_bytes().into()))
         })
         .await
     }
 
-    /// Gives a grant's new document the keys that the gateway writes: an imported grant then needs
-    /// no entry in a file, and one with a deleted grant's id has counters of its own.
-    pub(crate) fn complete_grant(&self, change: &mut Change) {
-        let read =
-            |body: &Body| serde_json::from_slice::<Map<String, Value>>(body.as_deref()?).ok();
-        let Some(written) = (change.kind == Kind::Grant)
-            .then(|| read(&change.body))
-            .flatten()
-        else {
+    /// Gives a new document the usual spelling, and a grant the keys that the gateway writes. One
+    /// that cannot be read stays as it is, for the check to reject.
+    pub(crate) fn complete(&self, change: &mut Change) {
+        let Some(body) = &change.body else {
             return;
         };
-        let id = &change.name;
+        let complete = match StoredGrant::put_by(change) {
+            Some(grant) => Some(self.completed(&change.name, grant).to_json()),
+            None => documents::respelled(change.kind, body),
+        };
+        // Messages have positions in the document, so it keeps its layout if it can.
+        if let Some(complete) = complete
+            && !serde_json::from_slice::<Value>(body).is_ok_and(|sent| sent == complete)
+        {
+            change.body = Some(complete.to_string().into_bytes().into());
+        }
+    }
+
+    /// With these keys an imported grant needs no entry in a file, and one with a deleted grant's id
+    /// has counters of its own.
+    fn completed(&self, id: &str, mut grant: StoredGrant) -> StoredGrant {
         let control = self.control();
         let present = control.get(Kind::Grant, id);
-        let mut new = written.clone();
-        imported::inherit(
-            &present.and_then(|own| read(&own.body)).unwrap_or_default(),
-            &mut new,
-        );
-        let replaced = new.get("replaces").and_then(Value::as_str);
-        if let Some(Ok(token)) = replaced.map(TokenHash::parse) {
+        grant.inherit(&present.and_then(StoredGrant::of).unwrap_or_default());
+        if let Some(token) = grant.replaced_token() {
             let has_entry = (self.reloads.files())
                 .is_some_and(|files| imported::original(&files.view, id, token).is_some());
-            if new.get("revoked") == Some(&Value::Bool(true)) {
-                // A revocation needs no entry anyway.
-                new.shift_remove("moved");
-            } else if has_entry {
-                new.insert("moved".into(), true.into());
-            }
+            // A revocation needs no entry anyway.
+            grant.fields.moved = !grant.fields.revoked && (grant.fields.moved || has_entry);
         } else if present.is_none()
-            && !has_who(&new)
+            && !grant.is_for_people()
             && (control.knows(Kind::Grant, id) || self.views.had_grant(id))
         {
-            new.insert(GENERATION.into(), control.version().into());
+            grant.set_generation(control.version());
         }
-        if new != written {
-            change.body = Some(Value::Object(new).to_string().into_bytes().into());
-        }
+        grant
     }
 
     async fn write(
@@ -245,7 +259,7 @@ impl Writer<'_> {
                 expect: Some(if_version.unwrap_or(version)),
                 by: self.by.clone(),
             };
-            self.complete_grant(&mut change);
+            self.complete(&mut change);
             let remarks = match checked {
                 true => self.check(vec![change.clone()]).await?,
                 false => Vec::new(),

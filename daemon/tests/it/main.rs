@@ -79,6 +79,7 @@ mod simulation;
 mod smuggling;
 mod snippets;
 mod spans;
+mod spellings;
 mod starting;
 mod stops;
 mod stored;

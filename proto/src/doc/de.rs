@@ -10,6 +10,7 @@ mod access;
 mod choice;
 mod error;
 mod fabricate;
+mod spelling;
 
 use super::{
     Entry, Node, PROBLEMS_MAX, Pos, Problem, ProblemKind, Value, any, number_in, pointer_token,
@@ -19,6 +20,7 @@ use access::{Fields, Items, Spot};
 use choice::Choice;
 use error::{Error, ErrorPlace, Kind};
 use serde::de::{self, DeserializeOwned, Visitor, value::StrDeserializer};
+use spelling::Spellings;
 use std::{cell::RefCell, collections::HashSet, ptr};
 
 /// Most runs over one document. Every problem costs one, and one more for each parent that cannot be built without the
@@ -26,8 +28,18 @@ use std::{cell::RefCell, collections::HashSet, ptr};
 const RUNS_MAX: usize = 4 * PROBLEMS_MAX;
 
 pub(super) fn from_node_lossy<T: DeserializeOwned>(node: &Node) -> (Option<T>, Vec<Problem>) {
+    read_with(node, &Ctx::default())
+}
+
+pub(super) fn respelled<T: DeserializeOwned>(node: &Node) -> Result<(T, Node), Vec<Problem>> {
+    let ctx = Ctx::default();
+    let (read, problems) = read_with(node, &ctx);
+    Ok((read.ok_or(problems)?, ctx.spellings.applied_to(node)))
+}
+
+fn read_with<T: DeserializeOwned>(node: &Node, ctx: &Ctx) -> (Option<T>, Vec<Problem>) {
     let mut read = None;
-    let problems = problems_of(node, &mut |de| {
+    let problems = problems_of(node, ctx, &mut |de| {
         T::deserialize(de).map(|value| read = Some(value))
     });
     (read, problems)
@@ -36,12 +48,11 @@ pub(super) fn from_node_lossy<T: DeserializeOwned>(node: &Node) -> (Option<T>, V
 type Run<'r> = dyn for<'a> FnMut(De<'a, '_>) -> Result<(), Error<'a>> + 'r;
 
 /// Repeats a run until it succeeds, or nothing is left to read.
-fn problems_of(node: &Node, run: &mut Run<'_>) -> Vec<Problem> {
-    let ctx = Ctx::default();
+fn problems_of(node: &Node, ctx: &Ctx, run: &mut Run<'_>) -> Vec<Problem> {
     let mut is_read = false;
     for _ in 0..RUNS_MAX {
         let de = De {
-            ctx: &ctx,
+            ctx,
             node,
             path: &Path::Root,
         };
@@ -56,7 +67,7 @@ fn problems_of(node: &Node, run: &mut Run<'_>) -> Vec<Problem> {
             break;
         }
     }
-    let mut problems = ctx.problems.into_inner();
+    let mut problems = ctx.problems.take();
     if problems.is_empty() && !is_read {
         problems.push(Problem::error(node.at, "", "this cannot be read"));
     }
@@ -71,6 +82,7 @@ struct Ctx {
     problems: RefCell<Vec<Problem>>,
     skipped: RefCell<HashSet<usize>>,
     fabricated: RefCell<HashSet<(usize, &'static str)>>,
+    spellings: Spellings,
 }
 
 fn address(node: &Node) -> usize {
@@ -228,7 +240,11 @@ macro_rules! numbers {
     ($($method:ident)*) => {$(
         fn $method<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error<'a>> {
             self.within(|de| match de.node.as_str().and_then(number_in) {
-                Some(number) => visit_number(&number.map_err(Error::other)?, visitor),
+                Some(number) => {
+                    let number = number.map_err(Error::other)?;
+                    de.ctx.spellings.note_value(de.node, Value::Number(number.to_string()));
+                    visit_number(&number, visitor)
+                }
                 None => de.visit(visitor),
             })
         }
@@ -263,8 +279,10 @@ impl<'de, 'a> de::Deserializer<'de> for De<'a, '_> {
             Some("yes" | "Yes" | "on" | "On" | "no" | "No" | "off" | "Off") => {
                 self.misfit("true or false")
             }
-            Some(text) if text.eq_ignore_ascii_case("true") => visitor.visit_bool(true),
-            Some(text) if text.eq_ignore_ascii_case("false") => visitor.visit_bool(false),
+            Some(text) if let Ok(value) = spelled(text, &["true", "false"]).parse() => {
+                self.ctx.spellings.note_value(self.node, Value::Bool(value));
+                visitor.visit_bool(value)
+            }
             _ => self.deserialize_any(visitor),
         }
     }
@@ -355,6 +373,11 @@ impl<'de, 'a> de::Deserializer<'de> for De<'a, '_> {
             },
             _ => return self.misfit(&format!("one of {}", variants.join(", "))),
         };
+        let spellings = &self.ctx.spellings;
+        match self.node.entries().first() {
+            Some(entry) => spellings.note_key(entry, choice.name),
+            None => spellings.note_value(self.node, Value::String(choice.name.to_owned())),
+        }
         self.within(|_| visitor.visit_enum(choice))
     }
 }

@@ -332,6 +332,13 @@ pub fn from_node_lossy<T: serde::de::DeserializeOwned>(node: &Node) -> (Option<T
     de::from_node_lossy(node)
 }
 
+/// Reads a node like [`from_node_lossy`], and also returns it as `T` spells it: keys and choices in
+/// their own case, and numbers, `true` and `false` without quotes. All else stays as it is written,
+/// so the copy has the same meaning and the same problems. It fails only if no part can be read.
+pub fn respelled<T: serde::de::DeserializeOwned>(node: &Node) -> Result<(T, Node), Vec<Problem>> {
+    de::respelled(node)
+}
+
 /// Whether a key or a tag may be a secret that a slip has put there, so that no message may quote it.
 fn may_be_secret(text: &str) -> bool {
     let mut runs = text.split(|c: char| !c.is_ascii_alphanumeric());

@@ -105,6 +105,19 @@ impl<V> Entries<V> {
             .find(|(n, _)| n.value == name)
             .map(|(_, value)| value)
     }
+    /// Replaces the value of this name in its place, or else adds it at the end.
+    pub fn set(&mut self, name: &str, value: V) {
+        match self.0.iter_mut().find(|(known, _)| known.value == name) {
+            Some((_, present)) => *present = value,
+            None => {
+                let name = Spanned {
+                    value: name.to_owned(),
+                    at: Pos::default(),
+                };
+                self.0.push((name, value));
+            }
+        }
+    }
 }
 
 impl<'de, V: Deserialize<'de>> Deserialize<'de> for Entries<V> {

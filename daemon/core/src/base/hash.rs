@@ -1,12 +1,23 @@
 //! Tokens as they are kept, by their SHA-256, and the secret of this node.
 
+use super::clock;
 use aws_lc_rs::digest::{SHA256, digest};
-use proto::{grant::TokenHash, limit::HashKey};
+use proto::{
+    grant::{TokenHash, encode_token},
+    limit::HashKey,
+};
 use std::path::Path;
 
 /// The hash under which a token is kept.
 pub fn hash_token(token: &[u8]) -> TokenHash {
     TokenHash(sha256(token))
+}
+
+/// A new token, and the hash that the gateway keeps.
+pub fn mint_token() -> (String, TokenHash) {
+    let token = encode_token(&clock::random());
+    let hash = hash_token(token.as_bytes());
+    (token, hash)
 }
 
 /// The secret that the node of a data directory hashes limits with; `None`: there is no node yet, or the directory is

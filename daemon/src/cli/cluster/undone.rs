@@ -1,11 +1,11 @@
 //! What a cluster that begins from an older state no longer knows.
 
 use crate::cli::table::plain;
+use crate::config::documents::StoredGrant;
 use proto::{
     control::{Control, Kind, Resource},
     time::{rfc3339, span},
 };
-use serde_json::Value;
 
 /// Most grants that are named.
 const NAMED_MAX: usize = 50;
@@ -51,6 +51,5 @@ pub(super) fn text(control: &Control, state_ms: u64, now_ms: u64) -> String {
 }
 
 fn is_revoked(grant: &Resource) -> bool {
-    let body = grant.body.as_deref().unwrap_or_default();
-    serde_json::from_slice::<Value>(body).is_ok_and(|document| document["revoked"] == true)
+    StoredGrant::of(grant).is_some_and(|grant| grant.fields.revoked)
 }

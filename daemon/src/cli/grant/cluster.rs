@@ -1,6 +1,6 @@
 //! Grants of the cluster. Tokens are made here: only their hashes are sent.
 
-use super::{New, bindings, check_label, expiry, many, mint, people, stanza};
+use super::{New, NewGrant, bindings, checked, end, many, people};
 use crate::{
     admin::{ClientError, shortened},
     cli::{
@@ -8,10 +8,9 @@ use crate::{
         status::{Gateway, print, print_json},
     },
     clock,
-    config::units::HumanDuration,
-    hash::hash_token,
+    config::{documents::unplaced, units::HumanDuration},
+    hash::{hash_token, mint_token},
 };
-use anyhow::Context as _;
 use http::StatusCode;
 use proto::{
     admin::control::{Amend, Revoke, Rotate, Written},
@@ -145,45 +144,36 @@ fn create(args: &Create) -> anyhow::Result<ExitCode> {
         );
         return many::create(table, &args.new, &args.gateway);
     }
-    let (token, hash) = mint();
-    let mut document = stanza(&args.new, hash, clock::now().unix_ms)?;
-    let id = document
-        .as_object_mut()
-        .and_then(|document| document.remove("id"));
-    let id = id.as_ref().and_then(serde_json::Value::as_str);
-    let id = id.context("a grant has an id")?;
-    if !args.new.who.is_empty() {
-        if let Some(rank) = args.rank {
-            document["rank"] = rank.into();
-        }
-        return people::create(id, &document, &args.gateway);
+    let (token, hash) = mint_token();
+    let NewGrant { id, mut document } = args.new.grant(hash, clock::now().unix_ms)?;
+    if document.is_for_people() {
+        document.fields.rank = args.rank.map(unplaced);
+        return people::create(&id, &document, &args.gateway);
     }
-    let body = document.to_string().into_bytes();
-    let written = resources::put(Kind::Grant, id, Some(0), body, &args.gateway);
-    hand_over(&args.gateway, id, "created", &token, written)
+    let written = resources::put(
+        Kind::Grant,
+        &id,
+        Some(0),
+        document.to_bytes(),
+        &args.gateway,
+    );
+    hand_over(&args.gateway, &id, "created", &token, written)
 }
 
 fn set(args: Set) -> anyhow::Result<ExitCode> {
-    check_label(args.label.as_deref())?;
-    let expires = match args.expires.as_deref() {
-        Some("never") | None => args.expires,
-        Some(when) => Some(expiry(when, clock::now().unix_ms)?),
-    };
-    if let Some(hold) = args.hold_max.as_deref().filter(|hold| *hold != "none") {
-        crate::config::units::hold_max(hold)
-            .map_err(|why| anyhow::anyhow!("--hold-max: {why}, or `none`"))?;
-    }
-    let written = args.gateway.call(&Amend {
+    let amend = Amend {
         name: args.id.clone(),
         servers: bindings(&args.servers, true)?,
         without: args.without,
         access: args.access,
         label: args.label,
-        expires,
+        expires: end(args.expires.as_deref(), clock::now().unix_ms)?,
         rank: args.rank,
         hold_max: args.hold_max,
         budget: args.budget.change(),
-    })?;
+    };
+    checked(&amend)?;
+    let written = args.gateway.call(&amend)?;
     if args.budget.budget_window.is_some() {
         remark!("note: with another window than before, the budget's count starts at zero");
     }
@@ -208,7 +198,7 @@ fn list(args: &ListGrants) -> anyhow::Result<ExitCode> {
 }
 
 fn rotate(args: &Renew) -> anyhow::Result<ExitCode> {
-    let (token, hash) = mint();
+    let (token, hash) = mint_token();
     let written = args.gateway.call(&Rotate {
         name: args.id.clone(),
         token_sha256: hash.to_string(),

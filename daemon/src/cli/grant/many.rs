@@ -1,6 +1,6 @@
 //! Many grants at once: made from a table, and revoked by their label.
 
-use super::{New, mint, sheet, stanza};
+use super::{New, NewGrant, sheet};
 use crate::{
     admin::ClientError,
     cli::{
@@ -8,6 +8,7 @@ use crate::{
         status::{Gateway, print_json},
     },
     clock, config,
+    hash::mint_token,
     sys::guarded_child::EndSignals,
 };
 use anyhow::{Context as _, bail, ensure};
@@ -18,7 +19,7 @@ use proto::{
     policy::Glob,
     printable,
 };
-use serde_json::{Value, json};
+use serde_json::json;
 use std::{
     collections::HashMap,
     io::{self, Write as _},
@@ -38,26 +39,41 @@ struct Minted {
     row: usize,
     id: String,
     token: String,
-    stanza: Value,
+    new: NewGrant,
+}
+
+impl Minted {
+    fn label(&self) -> Option<&str> {
+        Some(self.new.document.fields.label.as_ref()?)
+    }
+
+    fn sets(&self) -> impl Iterator<Item = &str> {
+        let access = self.new.document.fields.access.iter();
+        access.flat_map(|sets| &sets.0).map(|set| set.as_str())
+    }
 }
 
 /// A grant for each row. Errors: every row that is wrong.
 fn mint_all(path: &Path, defaults: &New) -> anyhow::Result<Vec<Minted>> {
     let (mut minted, mut errors, mut rows) = (Vec::new(), Vec::new(), HashMap::new());
     for (row, new) in sheet::read(path, defaults)? {
-        let ((token, hash), id) = (mint(), new.id.clone().unwrap_or_default());
+        let ((token, hash), id) = (mint_token(), new.id.clone().unwrap_or_default());
         if let Some(first) = rows.insert(id.clone(), row) {
             errors.push(format!("row {row}: row {first} has the id `{id}` too"));
         }
-        match stanza(&new, hash, clock::now().unix_ms) {
-            Ok(stanza) => minted.push(Minted {
+        match new.grant(hash, clock::now().unix_ms) {
+            Ok(new) => minted.push(Minted {
                 row,
                 id,
                 token,
-                stanza,
+                new,
             }),
             Err(error) => {
-                errors.push(format!("row {row}: {error}").replace("--expires", "`expires`"))
+                let mut line = format!("row {row}: {error}");
+                for column in ["expires", "label", "access"] {
+                    line = line.replace(&format!("--{column}"), &format!("`{column}`"));
+                }
+                errors.push(line);
             }
         }
     }
@@ -90,7 +106,7 @@ impl Tokens {
     }
 
     fn print(&mut self, grant: &Minted) -> anyhow::Result<()> {
-        let label = grant.stanza["label"].as_str();
+        let label = grant.label();
         if self.is_json {
             let line = json!({ "id": grant.id, "label": label, "token": grant.token });
             return Ok(writeln!(io::stdout(), "{line}")?);
@@ -109,7 +125,7 @@ impl Tokens {
 pub(super) fn for_files(path: &Path, defaults: &New) -> anyhow::Result<ExitCode> {
     let (minted, mut tokens) = (mint_all(path, defaults)?, Tokens::new(false));
 
-    let stanzas: Vec<_> = minted.iter().map(|grant| &grant.stanza).collect();
+    let stanzas: Vec<_> = minted.iter().map(|grant| grant.new.stanza()).collect();
     let text = format!(
         "# Save this as a file of `grants_files`.\n{}",
         config::yaml(&stanzas)
@@ -188,15 +204,11 @@ pub(super) fn create(path: &Path, defaults: &New, gateway: &Gateway) -> anyhow::
 
 /// The documents of the first grants, as many as one step stores.
 fn batch(grants: &[Minted], most: usize) -> Vec<Document> {
-    let documents = grants.iter().take(most).map(|grant| {
-        let mut stanza = grant.stanza.clone();
-        stanza.as_object_mut().map(|keys| keys.shift_remove("id"));
-        Document {
-            kind: Kind::Grant,
-            name: grant.id.clone(),
-            file: format!("row {}, grant {}", grant.row, grant.id),
-            text: stanza.to_string(),
-        }
+    let documents = grants.iter().take(most).map(|grant| Document {
+        kind: Kind::Grant,
+        name: grant.id.clone(),
+        file: format!("row {}, grant {}", grant.row, grant.id),
+        text: grant.new.document.to_json().to_string(),
     });
     let mut bytes = 0;
     let fits = |document: &Document| {
@@ -257,7 +269,7 @@ fn check(
     existing: &HashMap<String, Resource>,
     gateway: &Gateway,
 ) -> anyhow::Result<()> {
-    let names_sets = minted.iter().any(|grant| grant.stanza["access"].is_array());
+    let names_sets = minted.iter().any(|grant| grant.sets().next().is_some());
     let kind = Kind::Access;
     let sets = names_sets
         .then(|| gateway.call(&List { kind }))
@@ -267,21 +279,13 @@ fn check(
         .flat_map(|all| all.resources)
         .map(|set| set.name)
         .collect();
-    for Minted {
-        row, id, stanza, ..
-    } in minted
-    {
-        let has_other_label = |other: &Resource| other.label.as_deref() != stanza["label"].as_str();
+    for grant @ Minted { row, id, .. } in minted {
+        let has_other_label = |other: &Resource| other.label.as_deref() != grant.label();
         ensure!(
             !existing.get(id).is_some_and(has_other_label),
             "row {row}: a grant {id} exists, with another label: give this one another id"
         );
-        for set in stanza["access"]
-            .as_array()
-            .into_iter()
-            .flatten()
-            .filter_map(Value::as_str)
-        {
+        for set in grant.sets() {
             ensure!(
                 sets.iter().any(|known| known == set),
                 "row {row}: there is no access set `{set}`: `tollgate access list` shows them"

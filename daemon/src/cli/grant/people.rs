@@ -1,6 +1,7 @@
 //! Grants of the cluster for people who sign in at an issuer, and the revocation of people.
 
 use crate::cli::{resources, status::Gateway, table::plain};
+use crate::config::documents::StoredGrant;
 use anyhow::{anyhow, ensure};
 use proto::{
     admin::{
@@ -10,7 +11,6 @@ use proto::{
     control::Kind,
     identity::Who,
 };
-use serde_json::Value;
 use std::process::ExitCode;
 
 /// Most people whom a revocation names.
@@ -26,12 +26,17 @@ pub(super) fn who(pairs: &[String]) -> anyhow::Result<Who> {
     Who::from_pairs(pairs).map_err(|why| anyhow!("--who: {why}"))
 }
 
-/// Puts a grant's stanza into the cluster.
-pub(super) fn create(id: &str, document: &Value, gateway: &Gateway) -> anyhow::Result<ExitCode> {
-    let body = document.to_string().into_bytes();
+/// Puts a grant into the cluster.
+pub(super) fn create(
+    id: &str,
+    document: &StoredGrant,
+    gateway: &Gateway,
+) -> anyhow::Result<ExitCode> {
+    let body = document.to_bytes();
     let mut written = resources::put(Kind::Grant, id, Some(0), body, gateway)?;
-    let who = Who::read(&document["who"]).map_err(anyhow::Error::msg)?;
-    let addresses = who.values("sub").iter().filter(|value| value.contains('@'));
+    let who = document.who();
+    let subjects = who.iter().flat_map(|who| who.values("sub"));
+    let addresses = subjects.filter(|value| value.contains('@'));
     let doubts = addresses
         .take(NAMED_MAX)
         .filter_map(|address| address_as_subject(address, gateway));
@@ -60,14 +65,8 @@ fn address_as_subject(address: &str, gateway: &Gateway) -> Option<String> {
 pub(super) fn revoke(pairs: &[String], gateway: &Gateway) -> anyhow::Result<ExitCode> {
     let who = who(pairs)?;
     check_issuer(&who, gateway)?;
-    let (id, document) = crate::control::edit::revocation(&who, pairs);
-    let written = resources::put(
-        Kind::Grant,
-        &id,
-        None,
-        document.to_string().into_bytes(),
-        gateway,
-    )?;
+    let (id, document) = StoredGrant::revocation(&who, pairs);
+    let written = resources::put(Kind::Grant, &id, None, document.to_bytes(), gateway)?;
     let code = resources::report(gateway, &format!("{who}: revoked"), &written)?;
     if !gateway.json() {
         eprintln!("{}", plain(&matched_text(&id, gateway)));

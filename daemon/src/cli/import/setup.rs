@@ -10,10 +10,10 @@ use super::{
     stored::StoredResources,
 };
 use crate::{
-    cli::grant::mint,
     clock,
     config::{self, FileProblem, Sources, grant_entry, inline_secrets},
     hash::fingerprint,
+    hash::mint_token,
 };
 use anyhow::{Context as _, anyhow, ensure};
 use platform::sys::{group_of, mode_of};
@@ -253,7 +253,7 @@ impl Setup {
             None => is_further && id == name,
         };
         let id = names::unused(&name, |id| self.grant_ids.contains(id) || is_stored(id));
-        let (token, hash) = mint();
+        let (token, hash) = mint_token();
         self.grants.push(
             json!({ "id": id, "label": label, "client": self.client, "token_sha256": hash.to_string(), "servers": { &name: policy } }),
         );

@@ -8,7 +8,7 @@ use proto::{
 };
 use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error as _};
-use std::str::FromStr;
+use std::{fmt, str::FromStr};
 
 /// A number from 0 to 1,000,000,000 with at most six decimals. It has no currency.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, JsonSchema)]
@@ -16,7 +16,7 @@ use std::str::FromStr;
 pub struct Money(#[schemars(with = "f64", range(min = 0))] pub u64);
 
 /// What a grant may spend on tools with `prices`, at all of its servers together.
-#[derive(Clone, Debug, Deserialize, Serialize, JsonSchema)]
+#[derive(Clone, Debug, Default, Deserialize, Serialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Budget {
     /// The total that all callers of the grant may spend in one window. Default: no bound.
@@ -77,6 +77,12 @@ impl FromStr for Money {
         units
             .map(Self)
             .map_err(|why| format!("{why}: write a number from 0 to 1000000000, such as 0.04"))
+    }
+}
+
+impl fmt::Display for Money {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&Scale::Micro.show(self.0))
     }
 }
 

@@ -194,7 +194,7 @@ pub struct Policy {
 }
 
 /// A grant: a token or people, and what they may do.
-#[derive(Clone, Debug, Deserialize, Serialize, JsonSchema)]
+#[derive(Clone, Debug, Default, Deserialize, Serialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Grant {
     /// Its name in audit lines and limits, 1 to 64 of `A-Z a-z 0-9 _ . -`; it stays when the token is changed.

@@ -6,6 +6,7 @@ use super::{
 };
 use crate::{
     config::{
+        documents::change::check_label,
         grant_entry::{self, GrantEntry},
         kept_revocations::{self, Revocations},
         raw,
@@ -29,7 +30,6 @@ use std::{
     sync::Arc,
 };
 
-const LABEL_BYTES_MAX: usize = 128;
 const CLIENT_BYTES_MAX: usize = 64;
 const TOKENS_MAX: usize = 8;
 const RANK_MAX: u32 = 1_000_000;
@@ -419,37 +419,55 @@ impl Resolver<'_> {
 
     /// Reads a grant of a file or of the cluster.
     pub(super) fn grant_document(&mut self, raw: &raw::Grant) -> GrantDocument {
-        self.name(&raw.id, "grant");
-        if let Some(label) = &raw.label
-            && (label.len() > LABEL_BYTES_MAX || label.contains(char::is_control))
+        // Every field is named, so that a new one does not compile until it is read.
+        let raw::Grant {
+            id,
+            label,
+            moved,
+            expires,
+            revoked,
+            restricts,
+            access,
+            servers,
+            hold_max,
+            client: _,
+            replaces: _,
+            token_sha256: _,
+            former_tokens: _,
+            who: _,
+            extends: _,
+            lifts: _,
+            rank: _,
+            budget: _,
+        } = raw;
+        self.name(id, "grant");
+        if let Some(label) = label
+            && let Err(why) = check_label(label)
         {
-            let message =
-                format!("`label` has at most {LABEL_BYTES_MAX} bytes and no control characters");
-            self.error(label.at, message);
+            self.error(label.at, why.to_string());
         }
-        let access = raw.access.clone().map(|sets| sets.0).unwrap_or_default();
+        let access = access.clone().map(|sets| sets.0).unwrap_or_default();
         self.at_most(&access, super::access::SETS_MAX, "access sets");
-        let expires = raw.expires.as_ref();
         GrantDocument {
-            id: GrantId::new(&raw.id),
+            id: GrantId::new(id),
             who: self.people(raw),
             rank: self.rank(raw),
-            label: raw.label.as_ref().map(|label| label.as_str().into()),
+            label: label.as_ref().map(|label| label.as_str().into()),
             client: self.client_of_grant(raw),
             replaces: self.replaced_token(raw),
-            moved: raw.moved,
+            moved: *moved,
             generation: None,
-            expires_ms: expires.and_then(|expires| self.moment(expires)),
-            revoked: raw.revoked,
+            expires_ms: expires.as_ref().and_then(|expires| self.moment(expires)),
+            revoked: *revoked,
             tokens: self.tokens(raw),
             access,
-            servers: raw.servers.clone(),
-            patterns: raw.restricts.then(|| self.restriction(raw)),
+            servers: servers.clone(),
+            patterns: restricts.then(|| self.restriction(raw)),
             terms: GrantTerms {
-                restricts: raw.restricts,
+                restricts: *restricts,
                 budget: self.budget(raw),
                 exception: self.exception(raw),
-                hold_max: self.hold("hold_max", &raw.hold_max),
+                hold_max: self.hold("hold_max", hold_max),
             },
         }
     }

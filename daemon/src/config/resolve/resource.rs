@@ -10,7 +10,13 @@ use super::{
 };
 use crate::{
     bounds::Bounds,
-    config::{FileProblem, Loaded, Sources, raw, units::Text, watch::Seen},
+    config::{
+        FileProblem, Loaded, Sources,
+        documents::grant::{APPLIED, GENERATION},
+        raw,
+        units::Text,
+        watch::Seen,
+    },
     view::Server,
 };
 use proto::{
@@ -38,11 +44,6 @@ pub(crate) struct Surroundings<'a> {
     )>,
     is_for_review: bool,
 }
-
-/// The key of a stored grant that only the gateway writes, if an earlier grant has had its id.
-pub(crate) const GENERATION: &str = "generation";
-/// The same for an imported grant that a folder has had, and that pruning may thus delete.
-pub(crate) const APPLIED: &str = "applied";
 
 impl<'a> Surroundings<'a> {
     pub(crate) fn new(files: &'a Loaded) -> Self {
@@ -167,7 +168,11 @@ pub(crate) fn grant(name: &str, body: &[u8], with: Surroundings<'_>) -> Reading<
         let mut node = node.clone();
         let at = node.at;
         let mut generation = None;
-        if let Some(entry) = node.entries().iter().find(|entry| entry.key == "id") {
+        if let Some(entry) = node
+            .entries()
+            .iter()
+            .find(|entry| entry.key.eq_ignore_ascii_case("id"))
+        {
             let message = "a stored grant has no `id`: its name is its id";
             resolver.error(entry.key_at, message);
         } else if let Value::Map(entries) = &mut node.value {

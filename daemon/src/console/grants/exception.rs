@@ -3,7 +3,15 @@
 use super::link;
 use crate::{
     clock,
-    config::{raw::Money, units::HumanDuration},
+    config::{
+        documents::{
+            StoredGrant,
+            change::{GrantChange, LABEL_BYTES_MAX},
+            unplaced,
+        },
+        raw,
+        units::HumanDuration,
+    },
     console::{
         Failure, Page, Reply, Section, Visit, resources,
         ui::{
@@ -17,7 +25,7 @@ use maud::{Markup, html};
 use proto::{
     admin::{
         GetGrant, Grant,
-        control::{Put, Search},
+        control::{Amend, BudgetChange, Put, Search},
         people::{GetPerson, PersonDetails},
     },
     control::Kind,
@@ -25,14 +33,12 @@ use proto::{
     time::rfc3339,
 };
 use serde::Deserialize;
-use serde_json::{Value, json};
+use serde_json::json;
 
 const PATH: &str = "grants/exception";
 /// Most exceptions on a person's page, and most servers and policies that the form offers.
 const LISTED_MAX: usize = 20;
 const NAMES_MAX: usize = 1_000;
-/// The reason is stored as the grant's label.
-const REASON_BYTES_MAX: usize = 128;
 const ENDS: [(&str, &str); 5] = [
     ("1d", "In a day"),
     ("7d", "In a week"),
@@ -57,39 +63,58 @@ struct Form {
 
 impl Form {
     /// The exception's document. It is of use only if no problem was added.
-    fn document(&self, found: &PersonDetails, problems: &mut Problems) -> Value {
+    fn document(&self, found: &PersonDetails, problems: &mut Problems) -> StoredGrant {
+        let terms = self.terms(problems);
+        let change = GrantChange::read(&terms).unwrap_or_else(|errors| {
+            for mut error in errors {
+                error.field = match error.field {
+                    "label" => "reason",
+                    "budget_per_person" => "per_person",
+                    _ => "",
+                };
+                problems.add_error(error);
+            }
+            GrantChange::default()
+        });
+        let mut document = problems.check("", change.new_grant()).unwrap_or_default();
+        let who = json!({ "sub": found.person.subject, "iss": found.person.issuer });
+        document.fields.who = Some(raw::Who(unplaced(who)));
+        document.fields.extends = Some(unplaced(self.extends.clone()));
+        if !self.lifts.is_empty() {
+            document.fields.lifts.0.push(unplaced(self.lifts.clone()));
+        } else if self.server.is_empty() && terms.budget.is_empty() {
+            problems.add("", "Choose a server, an amount or a restriction to lift.");
+        }
+        document
+    }
+
+    /// The reason is stored as the grant's label.
+    fn terms(&self, problems: &mut Problems) -> Amend {
         let reason = self.reason.trim();
-        if !(1..=REASON_BYTES_MAX).contains(&reason.len()) {
-            problems.add(
-                "reason",
-                format!("Say why, in at most {REASON_BYTES_MAX} bytes."),
-            );
+        if reason.is_empty() {
+            let why = format!("Say why, in at most {LABEL_BYTES_MAX} bytes.");
+            problems.add("reason", why);
         }
         let end_ms = self.end_ms(clock::now().unix_ms).ok_or("Choose an end.");
-        let mut document = json!({
-            "who": { "sub": found.person.subject, "iss": found.person.issuer },
-            "extends": self.extends,
-            "expires": problems.check("ends", end_ms).map(rfc3339),
-            "label": reason,
-        });
+        let amount = self.per_person.trim();
+        let mut terms = Amend {
+            label: Some(reason.to_owned()),
+            expires: problems.check("ends", end_ms).map(rfc3339),
+            budget: BudgetChange {
+                per_person: (!amount.is_empty()).then(|| amount.to_owned()),
+                ..BudgetChange::default()
+            },
+            ..Amend::default()
+        };
         match (self.server.is_empty(), self.policy.is_empty()) {
             (true, true) => {}
             (true, false) => problems.add("server", "Choose the server for this policy."),
             (false, true) => problems.add("policy", "Choose their policy at this server."),
-            (false, false) => document["servers"] = json!({ &self.server: self.policy }),
+            (false, false) => {
+                terms.servers = [(self.server.clone(), Some(self.policy.clone()))].into()
+            }
         }
-        let amount = self.per_person.trim();
-        if !amount.is_empty() {
-            let amount = problems.check("per_person", amount.parse::<Money>());
-            document["budget"] = json!({ "per_person": amount });
-        }
-        if !self.lifts.is_empty() {
-            document["lifts"] = json!([self.lifts]);
-        }
-        if self.server.is_empty() && amount.is_empty() && self.lifts.is_empty() {
-            problems.add("", "Choose a server, an amount or a restriction to lift.");
-        }
-        document
+        terms
     }
 
     fn end_ms(&self, now_ms: u64) -> Option<u64> {
@@ -241,7 +266,7 @@ pub(super) async fn save(visit: Visit) -> Reply {
             if_version: Some(0),
             allow_shadow: false,
         };
-        match visit.call_with(put, document.to_string()).await {
+        match visit.call_with(put, document.to_bytes()).await {
             Ok(written) => {
                 return resources::report(&visit, &person_url(&visit, &found), sentence, &written);
             }

@@ -6,7 +6,10 @@ use super::{
 };
 use crate::{
     clock,
-    config::{raw::Money, units::HumanDuration, who_problem},
+    config::{
+        documents::change::{GrantChange, NEVER, typed_end},
+        who_problem,
+    },
     console::{
         Failure, Page, Reply, Section, Visit,
         resources::{self, Named},
@@ -26,8 +29,6 @@ use proto::{
     },
     control::Kind,
     identity::Who,
-    limit::Window,
-    time::{parse_rfc3339, rfc3339},
 };
 use serde::Deserialize;
 use serde_json::json;
@@ -38,7 +39,6 @@ const NAMES_MAX: usize = 500;
 const OPTIONS_MAX: usize = 1_000;
 /// Rows of servers in one form.
 const BINDINGS_MAX: usize = 2 * ROWS;
-const LABEL_BYTES: usize = 128;
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
@@ -92,20 +92,6 @@ impl Form {
         bindings
     }
 
-    fn budget(&self, problems: &mut Problems) -> [String; 3] {
-        let typed = [&self.budget, &self.budget_per_person, &self.budget_window];
-        let [max, each, window] = typed.map(|text| text.trim().to_owned());
-        for (field, amount) in [("budget", &max), ("budget_per_person", &each)] {
-            if !amount.is_empty() {
-                problems.check(field, amount.parse::<Money>());
-            }
-        }
-        if !window.is_empty() {
-            problems.check("budget_window", Window::parse(&window));
-        }
-        [max, each, window]
-    }
-
     /// The field that a refusal is about.
     async fn blame(&self, visit: &Visit, failure: &Failure, who: Option<&Who>) -> String {
         match failure.status {
@@ -140,24 +126,6 @@ impl Form {
     fn sets(&self) -> impl Iterator<Item = &str> {
         let sets = self.access.as_deref().unwrap_or_default().split([',', ' ']);
         sets.filter(|set| !set.is_empty())
-    }
-}
-
-/// RFC 3339, from a time from now, a date, or a date and time.
-fn read_end(text: &str) -> Result<Option<String>, &'static str> {
-    let now_ms = clock::now().unix_ms;
-    let at_ms = match text.parse::<HumanDuration>() {
-        _ if text.is_empty() || text == "never" => return Ok(None),
-        Ok(from_now) => u64::try_from(from_now.0.as_millis())
-            .ok()
-            .and_then(|ms| now_ms.checked_add(ms)),
-        Err(_) => parse_rfc3339(text)
-            .or_else(|_| parse_rfc3339(&format!("{text}T00:00:00Z")))
-            .ok(),
-    };
-    match at_ms.ok_or("Give a time from now such as `90d`, or a date such as `2031-01-31`.")? {
-        at_ms if at_ms > now_ms => Ok(Some(rfc3339(at_ms / 1_000 * 1_000))),
-        _ => Err("That is in the past."),
     }
 }
 
@@ -361,18 +329,13 @@ pub(super) async fn save(visit: Visit) -> Reply {
         .check("name", resources::checked_name(&form.name))
         .unwrap_or_default()
         .to_owned();
-    let label = form.label.trim();
-    if label.len() > LABEL_BYTES || label.contains(char::is_control) {
-        problems.add(
-            "label",
-            format!("A label has at most {LABEL_BYTES} bytes, on one line."),
-        );
-    }
     let opened: Terms = serde_json::from_str(&form.opened).unwrap_or_default();
-    let budget = form.budget(&mut problems);
     let expires = match form.expires.trim() {
         same if opened.expires.as_deref() == Some(same) => opened.expires.clone(),
-        typed => problems.check("expires", read_end(typed)).flatten(),
+        "" | NEVER => None,
+        typed => typed_end(typed, clock::now().unix_ms)
+            .map_err(|error| problems.add_error(error))
+            .ok(),
     };
     let servers = form.bindings(&mut problems);
     let pairs: Vec<_> = form
@@ -390,21 +353,30 @@ pub(super) async fn save(visit: Visit) -> Reply {
             number.map_err(|_| "Give a whole number from 1, or leave it empty."),
         )
     });
-    if !problems.is_empty() {
-        return page(&visit, &form, &problems, html! {}).await;
-    }
+    let budget = [&form.budget, &form.budget_per_person, &form.budget_window];
     let terms = Terms {
-        label: label.to_owned(),
+        label: form.label.trim().to_owned(),
         expires,
         servers,
         access: form.sets().map(str::to_owned).collect(),
         rank,
         restricts: form.restricts,
-        budget,
+        budget: budget.map(|text| text.trim().to_owned()),
         is_for_people: false,
     };
-    let failure = match form.origin.as_str() {
-        "file" => {
+    let change = GrantChange::read(&terms.whole()).unwrap_or_else(|errors| {
+        errors
+            .into_iter()
+            .for_each(|error| problems.add_error(error));
+        GrantChange::default()
+    });
+    let new = form.origin.is_empty().then(|| change.new_grant());
+    let new = new.and_then(|new| problems.check("budget", new));
+    if !problems.is_empty() {
+        return page(&visit, &form, &problems, html! {}).await;
+    }
+    let failure = match new {
+        None if form.origin == "file" => {
             let text = terms.file_text(&opened);
             let text = ui::code(
                 "text",
@@ -413,11 +385,12 @@ pub(super) async fn save(visit: Visit) -> Reply {
             );
             return page(&visit, &form, &problems, text).await;
         }
-        "" => {
-            let (mut document, (token, hash)) = (terms.document(), token::mint());
+        Some(mut document) => {
+            let (token, hash) = crate::hash::mint_token();
+            document.fields.restricts = terms.restricts;
             match &who {
-                Some(who) => document["who"] = who.to_value(),
-                None => document["token_sha256"] = hash.into(),
+                Some(who) => document.set_who(who),
+                None => document.set_token(hash),
             }
             let put = Put {
                 kind: Kind::Grant,
@@ -426,7 +399,7 @@ pub(super) async fn save(visit: Visit) -> Reply {
                 allow_shadow: false,
             };
             let servers: Vec<_> = terms.servers.keys().map(String::as_str).collect();
-            match (visit.call_with(put, document.to_string()).await, &who) {
+            match (visit.call_with(put, document.to_bytes()).await, &who) {
                 (Ok(written), Some(_)) => {
                     return resources::report(
                         &visit,
@@ -444,7 +417,7 @@ pub(super) async fn save(visit: Visit) -> Reply {
                 },
             }
         }
-        _ => {
+        None => {
             let (_, present) = Terms::present(&visit, &name).await?;
             let amend = terms.amend(&name, &opened, &present);
             match visit.call(amend).await {

@@ -24,6 +24,7 @@ use super::{
         words::{self, count},
     },
 };
+use crate::config::documents::StoredGrant;
 use axum::{
     Router,
     routing::{get, post},
@@ -187,8 +188,7 @@ async fn list(visit: Visit) -> Reply {
 async fn show(visit: Visit) -> Reply {
     let (name, listing) = (visit.query::<Named>()?.name, visit.query::<Listing>()?);
     let (grant, document) = resources::one(&visit, Kind::Grant, &name).await?;
-    let document: serde_json::Value =
-        serde_json::from_str(&document.unwrap_or_default()).unwrap_or_default();
+    let document = StoredGrant::read(document.unwrap_or_default().as_bytes()).unwrap_or_default();
     let people = GetUsage {
         by: "person".to_owned(),
         grant: Some(name.clone()),
@@ -247,7 +247,7 @@ async fn show(visit: Visit) -> Reply {
                     @if let Some(who) = &who { dt { "People" } dd { code { (ui::text(who)) } } }
                     @if restricts { dt { "Kind" } dd { "A restriction. It gives no access, and these people's calls must pass its policies too." } }
                     @else if who.is_some() && grant.origin != "file" {
-                        dt { "Rank" } dd { @if document["rank"].is_null() { span.muted { "none, so ranked grants come first" } } @else { (document["rank"].to_string()) } }
+                        dt { "Rank" } dd { @if let Some(rank) = &document.fields.rank { (rank.value) } @else { span.muted { "none, so ranked grants come first" } } }
                     }
                     @if let Some(budget) = &budget { dt { "Budget" } dd { (budget) } }
                     @if !restricts { dt { "Usage" } dd { a href=(visit.url_with("usage", &[("grant", &name), ("by", if who.is_some() { "person" } else { "server,tool" })])) { "Calls and cost this month" } } }

@@ -1,17 +1,15 @@
 //! The people who have signed in, and their revocation.
 
 use super::url;
-use crate::{
-    console::{
-        Failure, Page, Reply, Section, Visit, resources, stops,
-        ui::{
-            self, Confirm, Icon, Tone,
-            field::{Field, hidden},
-            list::{Listing, table},
-            words,
-        },
+use crate::config::documents::StoredGrant;
+use crate::console::{
+    Failure, Page, Reply, Section, Visit, resources, stops,
+    ui::{
+        self, Confirm, Icon, Tone,
+        field::{Field, hidden},
+        list::{Listing, table},
+        words,
     },
-    control::edit,
 };
 use http::StatusCode;
 use maud::{Markup, html};
@@ -153,7 +151,8 @@ pub(super) async fn revoke(visit: Visit) -> Reply {
                 "write a claim and its value, such as `email=name@example.com`".into(),
             ));
         }
-        let (name, document) = edit::revocation(&Who::from_pairs(&pairs).map_err(refused)?, &pairs);
+        let (name, document) =
+            StoredGrant::revocation(&Who::from_pairs(&pairs).map_err(refused)?, &pairs);
         let written = visit
             .call_with(
                 Put {
@@ -162,7 +161,7 @@ pub(super) async fn revoke(visit: Visit) -> Reply {
                     if_version: None,
                     allow_shadow: false,
                 },
-                document.to_string(),
+                document.to_bytes(),
             )
             .await?;
         Ok((

@@ -2,9 +2,14 @@
 //! change that somebody else has made meanwhile.
 
 use crate::{
-    config,
+    config::{
+        self,
+        documents::{
+            StoredGrant,
+            change::{GrantChange, NEVER, NONE},
+        },
+    },
     console::{Failure, Visit, resources},
-    control::edit::set_budget,
 };
 use http::StatusCode;
 use proto::{
@@ -15,8 +20,8 @@ use proto::{
     control::Kind,
 };
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
-use std::{collections::BTreeMap, slice};
+use serde_json::json;
+use std::collections::BTreeMap;
 
 /// Servers, each with its policy.
 pub(super) type Bindings = BTreeMap<String, Option<String>>;
@@ -48,9 +53,10 @@ impl Terms {
             let why = format!("The grant `{name}` has been revoked, so it cannot be changed.");
             return Err(Failure::new(StatusCode::CONFLICT, why));
         }
-        let document = document.filter(|_| grant.origin != "file");
-        let document: Value =
-            serde_json::from_str(&document.unwrap_or_default()).unwrap_or_default();
+        let stored = match document {
+            Some(text) if grant.origin != "file" => StoredGrant::read(text.as_bytes()).ok(),
+            Some(_) | None => None,
+        };
         let active = visit
             .call(GetGrant {
                 id: name.to_owned(),
@@ -59,54 +65,49 @@ impl Terms {
         let restricts = active.as_ref().is_ok_and(|own| own.restricts);
         let is_for_people = active.as_ref().is_ok_and(|own| own.who.is_some());
         // The active grant also has the servers of its access sets, which are not its own.
-        let servers = if document.is_object() {
-            Bindings::deserialize(&document["servers"]).unwrap_or_default()
+        let servers = if let Some(stored) = &stored {
+            let bindings = stored.fields.servers.0.iter().cloned();
+            bindings
+                .map(|(server, policy)| (server.value, policy.map(|policy| policy.value)))
+                .collect()
         } else {
             let bindings = active?.servers.into_iter();
             bindings
                 .map(|binding| (binding.server, binding.policy))
                 .collect()
         };
-        let budget = ["max", "per_person", "window"].map(|key| match &document["budget"][key] {
-            Value::Number(amount) => amount.as_f64().unwrap_or_default().to_string(),
-            other => other.as_str().unwrap_or_default().to_owned(),
-        });
-        let sets = &document["access"];
-        let sets = sets.as_array().map_or(slice::from_ref(sets), Vec::as_slice);
+        let fields = stored.unwrap_or_default().fields;
+        let budget = fields.budget.unwrap_or_default().value;
+        let budget = [
+            budget.max.map(|amount| amount.to_string()),
+            budget.per_person.map(|amount| amount.to_string()),
+            budget.window.map(|window| window.value),
+        ]
+        .map(Option::unwrap_or_default);
+        let sets = fields.access.into_iter().flat_map(|sets| sets.0);
         let is_fixed = super::is_fixed(&grant.origin, grant.label.as_deref());
         let terms = Self {
             label: grant.label.unwrap_or_default(),
             expires: grant.expires,
             servers,
-            rank: Option::deserialize(&document["rank"]).unwrap_or_default(),
+            rank: fields.rank.map(|rank| rank.value),
             restricts,
             budget,
             is_for_people,
-            access: sets
-                .iter()
-                .filter_map(Value::as_str)
-                .map(str::to_owned)
-                .collect(),
+            access: sets.map(|set| set.value).collect(),
         };
         Ok((if is_fixed { "file" } else { "cluster" }.to_owned(), terms))
     }
 
-    /// A new grant's document, without its token.
-    pub fn document(&self) -> Value {
-        let mut document = json!(self);
-        if let Some(keys) = document.as_object_mut() {
-            keys.shift_remove("budget");
-            // The form has checked the amounts.
-            let _ = set_budget(keys, &self.budget_change(&Self::default()));
-            keys.retain(|_, value| !value.is_null() && *value != "" && *value != json!([]));
-        }
-        document
+    /// What gives these terms to a grant that has none.
+    pub fn whole(&self) -> Amend {
+        self.amend("", &Self::default(), &Self::default())
     }
 
-    pub fn budget_change(&self, opened: &Self) -> BudgetChange {
+    fn budget_change(&self, opened: &Self) -> BudgetChange {
         let [max, per_person, window] = [0, 1, 2].map(|key| {
             let typed = Some(&*self.budget[key]).filter(|own| !own.is_empty());
-            (self.budget[key] != opened.budget[key]).then(|| typed.unwrap_or("none").to_owned())
+            (self.budget[key] != opened.budget[key]).then(|| typed.unwrap_or(NONE).to_owned())
         });
         BudgetChange {
             max,
@@ -131,7 +132,7 @@ impl Terms {
             .iter()
             .filter(is_kept)
             .chain(present.access.iter().filter(is_theirs));
-        let end = || self.expires.clone().unwrap_or_else(|| "never".to_owned());
+        let end = || self.expires.clone().unwrap_or_else(|| NEVER.to_owned());
         Amend {
             name: name.to_owned(),
             rank: (self.rank != opened.rank).then(|| self.rank.unwrap_or(0)),
@@ -168,10 +169,9 @@ impl Terms {
             budget: self.budget.clone(),
             ..Self::default()
         };
-        let mut keys = changed.document();
-        if let Some(keys) = keys.as_object_mut() {
-            keys.retain(|_, value| *value != json!({}));
-        }
+        // The form has checked the values.
+        let change = GrantChange::read(&changed.whole()).unwrap_or_default();
+        let keys = change.new_grant().unwrap_or_default().to_json();
         let set = (keys != json!({})).then(|| {
             format!(
                 "# Set these, and keep all other keys and servers:\n{}",

@@ -12,7 +12,7 @@ use crate::{
             words,
         },
     },
-    hash::hash_token,
+    hash::mint_token,
 };
 use http::StatusCode;
 use maud::{Markup, html};
@@ -22,17 +22,9 @@ use proto::{
         control::{Rotate, Written},
     },
     control::Kind,
-    grant::encode_token,
     time::{parse_rfc3339, rfc3339},
 };
 use serde::Deserialize;
-
-/// A token, and its hash as documents have it.
-pub(super) fn mint() -> (String, String) {
-    let token = encode_token(&clock::random());
-    let hash = hash_token(token.as_bytes()).to_string();
-    (token, hash)
-}
 
 /// The rows of a grant's details that name its tokens, with the end of each that was replaced.
 pub(super) fn facts(grant: &Grant) -> Markup {
@@ -141,7 +133,8 @@ pub(super) async fn rotate(visit: Visit) -> Reply {
         return Ok(page(&visit, &form, is_file, &problems).into());
     };
     let overlap_ms = u64::try_from(overlap.0.as_millis()).unwrap_or(u64::MAX);
-    let (token, token_sha256) = mint();
+    let (token, hash) = mint_token();
+    let token_sha256 = hash.to_string();
     let remark = match is_file {
         true => Ok(file_text(&token_sha256, overlap_ms)),
         false => outcome(

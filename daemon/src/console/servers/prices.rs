@@ -1,7 +1,10 @@
 //! The card of a server's prices. Its form changes one price, and keeps the rest of the server.
 
 use crate::{
-    config::raw::{CountedPrice, Money},
+    config::{
+        documents::{StoredServer, unplaced},
+        raw::{CountedPrice, Money, Price},
+    },
     console::{
         Failure, Reply, Visit, resources,
         ui::{
@@ -21,7 +24,6 @@ use proto::{
     control::Kind,
 };
 use serde::Deserialize;
-use serde_json::{Value, json};
 
 /// Most prices that are listed. The table of tools has every tool's price.
 const LISTED_MAX: usize = 50;
@@ -39,6 +41,21 @@ struct PriceForm {
 }
 
 impl PriceForm {
+    fn of(server: &str, tool: &str, price: &Price) -> Self {
+        let (amount, times, default) = match price {
+            Price::Fixed(amount) => (amount, None, None),
+            Price::Counted(counted) => (&counted.price, counted.times.clone(), counted.default),
+        };
+        Self {
+            name: server.to_owned(),
+            tool: tool.to_owned(),
+            price: amount.to_string(),
+            times: times.unwrap_or_default(),
+            default: default.map(|count| count.to_string()).unwrap_or_default(),
+            remove: false,
+        }
+    }
+
     fn url(&self, visit: &Visit) -> String {
         let query = [
             ("name", &*self.name),
@@ -51,22 +68,26 @@ impl PriceForm {
     }
 
     /// The value under `prices`.
-    fn entry(&self) -> Result<Value, String> {
+    fn entry(&self) -> Result<Price, String> {
         if self.tool.trim().is_empty() {
             return Err("Name a tool, or write `*` for all tools.".to_owned());
         }
         let price: Money = self.price.parse()?;
         let argument = self.times.trim().trim_start_matches("args.");
         let times = format!("args.{argument}");
-        match (argument, self.default.trim()) {
-            ("", "") => Ok(json!(price)),
-            ("", _) => Err("A default count needs the argument that it stands for.".to_owned()),
-            (_, "") => Ok(json!({ "price": price, "times": times })),
-            (_, count) => {
-                let default = CountedPrice::count(count)?;
-                Ok(json!({ "price": price, "times": times, "default": default }))
+        let default = match (argument, self.default.trim()) {
+            ("", "") => return Ok(Price::Fixed(price)),
+            ("", _) => {
+                return Err("A default count needs the argument that it stands for.".to_owned());
             }
-        }
+            (_, "") => None,
+            (_, count) => Some(CountedPrice::count(count)?),
+        };
+        Ok(Price::Counted(CountedPrice {
+            price,
+            times: Some(times),
+            default,
+        }))
     }
 }
 
@@ -74,24 +95,16 @@ impl PriceForm {
 pub(super) fn card(visit: &Visit, name: &str, document: Option<&str>, tools: &Tools) -> Markup {
     let form: PriceForm = visit.query().unwrap_or_default();
     let is_editable = document.is_some() && visit.may_add();
-    let server: Value = serde_json::from_str(document.unwrap_or_default()).unwrap_or_default();
-    let prices = server["prices"].as_object().cloned().unwrap_or_default();
+    let server = StoredServer::read(document.unwrap_or_default().as_bytes()).unwrap_or_default();
+    let prices = server.fields.prices.unwrap_or_default().0;
     let action = visit.url("servers/price");
-    let price_of = |entry: &Value| {
-        let price = entry.get("price").unwrap_or(entry);
-        price.as_f64().unwrap_or_default().to_string()
-    };
-    let amounts: Vec<_> = prices.values().take(LISTED_MAX).map(price_of).collect();
-    let decimals = ui::words::decimals_of(amounts.iter().map(String::as_str));
-    let rows = html! { @for (tool, entry) in prices.iter().take(LISTED_MAX) {
-        @let shown = PriceForm {
-            name: name.to_owned(),
-            tool: tool.clone(),
-            price: price_of(entry),
-            times: entry["times"].as_str().unwrap_or_default().to_owned(),
-            default: entry.get("default").map(Value::to_string).unwrap_or_default(),
-            remove: false,
-        };
+    let listed = prices.iter().take(LISTED_MAX);
+    let listed: Vec<_> = listed
+        .map(|(tool, price)| PriceForm::of(name, tool, price))
+        .collect();
+    let decimals = ui::words::decimals_of(listed.iter().map(|shown| shown.price.as_str()));
+    let rows = html! { @for shown in &listed {
+        @let tool = &shown.tool;
         tr {
             td.key { b { (ui::text(tool)) } }
             td.key { (ui::words::padded(&shown.price, decimals)) @if !shown.times.is_empty() { " × " (ui::text(&shown.times)) } @if !shown.default.is_empty() { " (default " (shown.default) ")" } }
@@ -133,20 +146,17 @@ pub(super) fn card(visit: &Visit, name: &str, document: Option<&str>, tools: &To
 async fn write(visit: &Visit, form: &PriceForm) -> Result<Written, Failure> {
     let refused = |why: String| Failure::new(StatusCode::UNPROCESSABLE_ENTITY, why);
     let (server, document) = resources::one(visit, Kind::Server, &form.name).await?;
-    let document = document.and_then(|text| serde_json::from_str(&text).ok());
-    let mut keys: serde_json::Map<_, _> =
+    let document = document.and_then(|text| StoredServer::read(text.as_bytes()).ok());
+    let mut document =
         document.ok_or_else(|| refused("This server is defined in a file.".to_owned()))?;
-    let prices = keys.get("prices").and_then(Value::as_object);
-    let mut prices = prices.cloned().unwrap_or_default();
+    let mut prices = document.fields.prices.take().unwrap_or_default();
     if form.remove {
-        prices.remove(&form.tool);
+        prices.0.retain(|(tool, _)| tool.value != form.tool);
     } else {
-        prices.insert(form.tool.trim().to_owned(), form.entry().map_err(refused)?);
+        prices.set(form.tool.trim(), unplaced(form.entry().map_err(refused)?));
     }
-    if prices.is_empty() {
-        keys.remove("prices");
-    } else {
-        keys.insert("prices".to_owned(), prices.into());
+    if !prices.is_empty() {
+        document.fields.prices = Some(prices);
     }
     let put = Put {
         kind: Kind::Server,
@@ -154,7 +164,7 @@ async fn write(visit: &Visit, form: &PriceForm) -> Result<Written, Failure> {
         if_version: server.version,
         allow_shadow: false,
     };
-    visit.call_with(put, Value::Object(keys).to_string()).await
+    visit.call_with(put, document.to_bytes()).await
 }
 
 pub(super) async fn save(visit: Visit) -> Reply {

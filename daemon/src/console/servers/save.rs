@@ -82,7 +82,11 @@ fn named_servers(visit: &Visit, form: &Form, problems: &mut Problems) -> Vec<(St
     if pasted.is_empty() && !form.name.is_empty() {
         problems.check("name", resources::checked_name(&form.name));
     }
-    for (own_name, mut server) in pasted {
+    for (own_name, server) in pasted {
+        // Secrets are found by the keys under which they stand.
+        let respelled =
+            crate::config::documents::respelled(Kind::Server, server.to_string().as_bytes());
+        let mut server = respelled.unwrap_or(server);
         let name = match own_name.filter(|_| !is_one || form.name.trim().is_empty()) {
             Some(own) => own
                 .replace(

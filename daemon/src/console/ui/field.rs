@@ -12,6 +12,12 @@ impl Problems {
         self.0.push((field.to_owned(), why.into()));
     }
 
+    /// Notes an error whose message begins in lower case, as those of commands do.
+    pub fn add_error(&mut self, error: proto::admin::FieldError) {
+        let sentence = format!("{}.", super::words::capital(&error.message));
+        self.add(error.field, sentence);
+    }
+
     /// The value, or `None` after the error is noted for the field.
     pub fn check<T>(&mut self, field: &str, read: Result<T, impl ToString>) -> Option<T> {
         read.map_err(|why| self.add(field, why.to_string())).ok()

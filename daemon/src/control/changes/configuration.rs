@@ -6,7 +6,7 @@
 
 use crate::{
     config::{
-        Loaded, PolicyDocument, raw,
+        Loaded, PolicyDocument, documents, raw,
         units::{ByteSize, HumanDuration},
     },
     file,
@@ -16,7 +16,6 @@ use crate::{
 use proto::{
     admin::control::kind_word,
     control::{Control, Kind},
-    doc,
     grant::{TokenHash, is_imported},
     id::GrantId,
     policy::Glob,
@@ -227,7 +226,7 @@ impl Configuration {
 
     fn stored(&self, kind: Kind, name: &str) -> Option<Value> {
         let body = self.stored.get(kind, name)?.body.as_deref();
-        body.map(stored_document)
+        body.map(|body| documents::meaning(kind, body))
     }
 
     fn grant(&self, entries: &[(TokenHash, Arc<Grant>)]) -> Option<Value> {
@@ -336,21 +335,12 @@ fn person(entry: &AdminPerson) -> Value {
     })
 }
 
-/// A stored document without its tokens, which `apply` keeps and a view has already. One that
-/// cannot be read has no keys, so every key of its successor is a difference.
-pub(super) fn stored_document(body: &[u8]) -> Value {
-    let as_yaml = || doc::from_node(&doc::parse(&doc::decode_stored(body).ok()?).ok()?).ok();
-    let read: Option<Value> = serde_json::from_slice(body).ok().or_else(as_yaml);
-    let without_tokens = json!({ "token_sha256": null, "former_tokens": null });
-    merged(read.into_iter().chain([without_tokens]))
-}
-
-/// The keys that have a value, in lower case as they are read. A later document's value wins.
+/// The keys that have a value. A later document's value wins.
 fn merged(documents: impl Iterator<Item = Value>) -> Value {
     let mut all = Map::new();
     for document in documents {
         if let Value::Object(keys) = document {
-            all.extend(keys.into_iter().map(|(key, own)| (key.to_lowercase(), own)));
+            all.extend(keys);
         }
     }
     all.retain(|_, value| !value.is_null());

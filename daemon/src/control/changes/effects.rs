@@ -302,9 +302,6 @@ fn meaning(
                 format!("expires {before} → {after}{}", advice.unwrap_or_default()),
             )
         }
-        (Part::Grant, ["access"]) if items(key.was?) == items(key.is?) => {
-            (Harmless, key.sentence.clone())
-        }
         // People whose grant loses a server pass on to the next one, which may allow more.
         (Part::Access, ["except"]) if !context.may_have_people() && has_all(key.is, key.was) => {
             (Harmless, key.sentence.clone())

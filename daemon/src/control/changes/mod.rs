@@ -15,8 +15,8 @@ mod tests;
 
 pub(crate) use configuration::Configuration;
 
-use crate::view::View;
-use configuration::{Part, stored_document};
+use crate::{config::documents, view::View};
+use configuration::Part;
 use effects::Context;
 use proto::{
     admin::control::kind_word,
@@ -193,7 +193,7 @@ pub(super) fn of_stored_document(
     let Some(part) = Part::of(kind) else {
         return Vec::new();
     };
-    let [was, is] = [old, new].map(|body| body.map(stored_document));
+    let [was, is] = [old, new].map(|body| body.map(|body| documents::meaning(kind, body)));
     effects::differences(&Context::Stored, part, was, is)
 }
 

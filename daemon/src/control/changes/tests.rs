@@ -166,7 +166,7 @@ fn a_new_text_of_a_policy_has_the_effect_of_its_rules() {
 fn a_key_that_no_rule_knows_may_allow_more_and_keeps_its_value_to_itself() {
     for kind in [Kind::Grant, Kind::Access, Kind::Server] {
         assert_eq!(
-            of_stored_document(kind, Some(b"later: one"), Some(br#"{"Later":"two"}"#)),
+            of_stored_document(kind, Some(b"later: one"), Some(br#"{"later":"two"}"#)),
             [Difference::new(Effect::MayAllowMore, "`later` changes")]
         );
     }

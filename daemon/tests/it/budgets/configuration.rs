@@ -16,7 +16,7 @@ fn check(text: &str, more: &[&str]) -> (String, bool) {
 fn a_wrong_price_or_budget_gets_its_line_and_a_remedy() {
     let text = config(&upstream(), &new_token(), &json!({}), &json!({ "max": 77 }));
     for (old, new, line, expected) in [
-        ("0.25", r#""$0.25""#, 1, "without quotes or a currency"),
+        ("0.25", r#""$0.25""#, 1, "without a currency"),
         ("0.25", "0.0000001", 1, "at most 6 decimals"),
         ("0.25", "-1", 1, "negative"),
         (

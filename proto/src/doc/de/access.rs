@@ -72,8 +72,10 @@ impl<'de, 'a> MapAccess<'de> for Fields<'a, '_> {
         match self.current {
             Some(entry) => {
                 let path = Path::Key(self.de.path, &entry.key);
+                let text = spelled(&entry.key, self.fields);
+                ctx.spellings.note_key(entry, text);
                 seed.deserialize(KeyDe {
-                    text: spelled(&entry.key, self.fields),
+                    text,
                     at: entry.key_at,
                 })
                 .map_err(|error| error.at(&entry.value, entry.key_at, &path))

@@ -34,7 +34,7 @@ pub async fn check(
     let Some(sentence) = &scanner.objects_to else {
         return Ok(());
     };
-    if ask(scanner, &[sentence.clone()], client, bounds).await? == Verdict::Pass {
+    if ask(scanner, std::slice::from_ref(sentence), client, bounds).await? == Verdict::Pass {
         return Err(NoVerdict::NotReading("passes its `objects_to`"));
     }
     if ask(scanner, &[HARMLESS.to_owned()], client, bounds).await? != Verdict::Pass {
