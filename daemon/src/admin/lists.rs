@@ -5,7 +5,7 @@ use super::{AdminState, error::AdminError, guard::Caller, masked::mask, show};
 use crate::config::documents::StoredGrant;
 use crate::{
     clock,
-    config::{documents, without_secrets},
+    config::{documents, keys::ConfigKey, without_secrets},
     view::{DefinedIn, Grant, Server, View},
 };
 use http::StatusCode;
@@ -315,15 +315,6 @@ fn masked(kind: Kind, body: &[u8], caller: &Caller) -> String {
 
 /// Keys are put into arguments, variables, headers and paths under any name, so only texts that are known to be plain stay.
 fn hide_settings(server: &mut Value) {
-    const PLAIN: [&str; 7] = [
-        "prices",
-        "transport",
-        "state",
-        "prefix",
-        "timeout",
-        "extra_methods",
-        "webhook_origins",
-    ];
     fn hide(value: &mut Value) {
         match value {
             Value::String(text) => *text = HIDDEN.to_owned(),
@@ -335,7 +326,7 @@ fn hide_settings(server: &mut Value) {
     for (key, value) in server.as_object_mut().into_iter().flatten() {
         match value {
             Value::String(url) if key == "url" && !url.contains('@') => *url = without_secrets(url),
-            _ if PLAIN.contains(&key.as_str()) => {}
+            _ if ConfigKey::server().shows(&[key]) => {}
             _ => hide(value),
         }
     }

@@ -11,6 +11,7 @@ pub(crate) mod grant_entry;
 pub(crate) mod hidden_grants;
 pub(crate) mod inline_secrets;
 pub(crate) mod kept_revocations;
+pub mod keys;
 pub(crate) mod overlaps;
 mod print;
 pub mod raw;

@@ -5,7 +5,7 @@
 //! ```
 
 use super::{openapi::openapi, read, root};
-use daemon::config::raw;
+use daemon::config::{keys, raw};
 use proto::policy::{Dialect, dialect};
 use schemars::{
     Schema,
@@ -15,9 +15,11 @@ use serde_json::Value;
 
 fn config() -> Value {
     let mut config = schemars::schema_for!(raw::Config);
-    // Defaults are in the descriptions: here they would only be `null`.
+    // Defaults are in the descriptions: here they would only be `null`. Strict validators reject
+    // a keyword that they do not know.
     let mut drop_default = RecursiveTransform(|schema: &mut Schema| {
         schema.remove("default");
+        schema.remove(keys::KEYWORD);
     });
     drop_default.transform(&mut config);
     config.to_value()

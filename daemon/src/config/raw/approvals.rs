@@ -1,5 +1,6 @@
 //! The section `approvals`.
 
+use crate::config::keys::KeyProperty::{NeverBlank, OfNode};
 use crate::{
     config::units::{HumanDuration, SecretRef},
     view::{WebhookEvent, WebhookFormat},
@@ -17,8 +18,10 @@ pub struct Approvals {
     pub hold: Option<Spanned<HumanDuration>>,
     /// The dashboard's address as people reach it, e.g. `https://gate.example.com:7421`, for the links in notifications.
     /// Default: none.
+    #[schemars(extend("x-key" = [OfNode]))]
     pub dashboard: Option<Spanned<String>>,
     /// Webhooks that are told of each approval that opens, at most 16; the leading voter sends them. Default: none.
+    #[schemars(extend("x-key" = [OfNode]))]
     pub notify: Vec<Webhook>,
 }
 
@@ -39,6 +42,7 @@ pub struct Webhook {
     pub arguments: bool,
     /// What it is told of: `approvals`, `definitions` that have changed, `budgets` that run out, and
     /// `failures` of a caller's calls in a row. Default: `[approvals]`.
+    #[schemars(extend("x-key" = [NeverBlank]))]
     pub events: Option<Spanned<Vec<WebhookEvent>>>,
     /// An outbound proxy, as for a server. Default: none.
     pub proxy: Option<Spanned<String>>,

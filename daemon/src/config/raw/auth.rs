@@ -1,6 +1,7 @@
 //! `auth`: the identity providers whose tokens are accepted.
 
 use super::super::units::Text;
+use crate::config::keys::KeyProperty::{NeverBlank, OfNode};
 use crate::view::KnownProvider;
 use proto::doc::{Entries, OneOrMany, Spanned};
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
@@ -23,6 +24,7 @@ pub struct Issuer {
     #[serde(default)]
     pub scopes: OneOrMany<Spanned<String>>,
     /// The claim that tells people apart. It takes the place of `sub`, in `who` too. Default: `sub`.
+    #[schemars(extend("x-key" = [NeverBlank]))]
     pub subject: Option<Spanned<String>>,
     /// A client of the provider that MCP clients are given in place of a registration: its id, or `client_id` and
     /// `client_secret`. Default: none.
@@ -35,6 +37,7 @@ pub struct Issuer {
     /// of `chatgpt`, `claude`, `claude-code`, `codex`, `cursor` and `vscode`, a redirect URI, or the
     /// URL of a metadata document. Default: `loopback` and all six.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(extend("x-key" = [NeverBlank]))]
     pub clients: Option<Spanned<OneOrMany<Spanned<String>>>>,
     /// Whether the gateway passes the client credentials of programs on to this issuer. Default: only
     /// for the issuer with `own_tokens`, unless another one has `true`.
@@ -44,6 +47,7 @@ pub struct Issuer {
     /// none.
     pub client_id: Option<Spanned<String>>,
     /// That client's secret. Default: none.
+    #[schemars(extend("x-key" = [OfNode]))]
     pub client_secret: Option<Spanned<Text>>,
     /// Asks the provider about tokens that are no JWT (RFC 7662); needs `client_id`. Default: false.
     #[serde(default)]
@@ -62,6 +66,7 @@ pub struct Issuer {
     /// With `own_tokens`, how long a sign-in lasts from its person's visit to the provider.
     /// Default: `30d`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(extend("x-key" = [NeverBlank]))]
     pub sign_in_max: Option<Spanned<super::HumanDuration>>,
     /// The product that the issuer runs, on a domain of your own. Default: as the issuer's host says.
     pub provider: Option<Spanned<KnownProvider>>,
@@ -73,12 +78,16 @@ pub struct Issuer {
     pub url: Option<Spanned<String>>,
     /// The key that seals connections and personal keys for servers, at least 32 characters and the same on all nodes. Of a
     /// list of at most 8, the first seals and all open. Default: none.
+    #[schemars(extend("x-key" = [OfNode]))]
     pub vault_key: Option<OneOrMany<Spanned<Text>>>,
     /// The URL or the file of its key set, for an issuer that is no OAuth server. Default: from its metadata.
+    #[schemars(extend("x-key" = [OfNode]))]
     pub jwks: Option<Spanned<String>>,
     /// PEM file with the certificates to trust for it. Default: the system's.
+    #[schemars(extend("x-key" = [OfNode]))]
     pub ca_file: Option<Spanned<String>>,
     /// The HTTP proxy on the way to it: a URL, `env` for `HTTPS_PROXY` and `NO_PROXY`, or `none`. Default: `none`.
+    #[schemars(extend("x-key" = [OfNode]))]
     pub proxy: Option<Spanned<String>>,
 }
 
@@ -90,6 +99,7 @@ pub struct LentClient {
     /// Its id at the provider. Required.
     pub client_id: String,
     /// Its secret, which the gateway adds when a client asks for a token. Default: none.
+    #[schemars(extend("x-key" = [OfNode]))]
     pub client_secret: Option<Spanned<Text>>,
 }
 

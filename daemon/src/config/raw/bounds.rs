@@ -2,7 +2,10 @@
 
 use crate::{
     bounds::Bounds as Active,
-    config::units::{ByteSize, HumanDuration},
+    config::{
+        keys::KeyProperty::{Harmless, Unordered},
+        units::{ByteSize, HumanDuration},
+    },
 };
 use proto::doc::{Pos, Spanned};
 use schemars::JsonSchema;
@@ -46,7 +49,7 @@ fn clamp(number: u64) -> usize {
 }
 
 macro_rules! bounds {
-    ($($(#[doc = $doc:literal])+ $field:ident: $unit:ident = $default:literal, $least:literal..=$most:literal;)+) => {
+    ($($(#[doc = $doc:literal])+ $field:ident: $unit:ident = $default:literal, $least:literal..=$most:literal $(, $change:ident)?;)+) => {
         /// Every bound of the gateway. What is beyond is refused with 429 or 503 and `Retry-After`, or code
         /// `overloaded`, unless the bound says otherwise.
         #[derive(Clone, Debug, Default, Deserialize, Serialize, JsonSchema)]
@@ -54,6 +57,7 @@ macro_rules! bounds {
         pub struct Bounds {$(
             $(#[doc = $doc])+
             #[doc = concat!("Default: `", $default, "`; from `", $least, "` to `", $most, "`.")]
+            $(#[schemars(extend("x-key" = [$change]))])?
             pub $field: Option<Spanned<$unit>>,
         )+}
 
@@ -118,6 +122,9 @@ fn in_range<T: Unit>(
     Some(value.value)
 }
 
+// A lower bound is stricter, with two kinds of exception. One that says how long something may take,
+// and not whether it is admitted, is `Harmless`. Three are `Unordered`, because a new session starts
+// its limits anew, and `on_unreachable: allow` begins after the wait for quota.
 bounds! {
     /// Largest request body. Beyond: 413.
     body_bytes: ByteSize = "4MiB", "1KiB"..="1GiB";
@@ -163,11 +170,11 @@ bounds! {
     /// How long a request waits for room in all, at these bounds and at those on processes.
     session_wait: HumanDuration = "15s", "0s"..="1m";
     /// How long a list at `/mcp` waits for a server that is asked for the first time, and may be starting.
-    list_wait: HumanDuration = "25s", "100ms"..="1m";
+    list_wait: HumanDuration = "25s", "100ms"..="1m", Harmless;
     /// A process or connection without a stream or a request for this long is closed. The next request opens another.
-    session_idle: HumanDuration = "5m", "1s"..="366d";
+    session_idle: HumanDuration = "5m", "1s"..="366d", Unordered;
     /// Longest time for one stream of a session, and for which the cluster remembers where an unused session is.
-    session_life: HumanDuration = "24h", "1s"..="366d";
+    session_life: HumanDuration = "24h", "1s"..="366d", Unordered;
     /// Most child processes.
     processes: u64 = "1024", "1"..="65536";
     /// Most child processes of one server, unless the server sets its own.
@@ -177,29 +184,29 @@ bounds! {
     failed_tokens_minute: u64 = "30", "1"..="1000000";
     /// From the first byte of a connection (or, in HTTP/1.1, of a further request) to the end of its head; TLS
     /// handshakes too.
-    header_timeout: HumanDuration = "10s", "100ms"..="1h";
+    header_timeout: HumanDuration = "10s", "100ms"..="1h", Harmless;
     /// From the end of the head to the end of the body.
-    body_timeout: HumanDuration = "30s", "100ms"..="1h";
+    body_timeout: HumanDuration = "30s", "100ms"..="1h", Harmless;
     /// A connection without a request ends after this long.
-    idle_timeout: HumanDuration = "75s", "100ms"..="1d";
+    idle_timeout: HumanDuration = "75s", "100ms"..="1d", Harmless;
     /// Time to open a connection to a server.
-    connect_timeout: HumanDuration = "5s", "10ms"..="10m";
+    connect_timeout: HumanDuration = "5s", "10ms"..="10m", Harmless;
     /// From forwarding a call to the end of its reply, unless the server sets its own. Each report of progress renews it.
-    upstream_timeout: HumanDuration = "5m", "100ms"..="1d";
+    upstream_timeout: HumanDuration = "5m", "100ms"..="1d", Harmless;
     /// Longest time of a call whose server reports progress or whose client reads slowly.
-    call_life: HumanDuration = "4h", "1s"..="366d";
+    call_life: HumanDuration = "4h", "1s"..="366d", Harmless;
     /// Idle connections kept to one server by one runtime; 0 = none.
-    upstream_idle: u64 = "256", "0"..="65536";
+    upstream_idle: u64 = "256", "0"..="65536", Harmless;
     /// Most counters of limits that this node remembers; changes with a restart. Beyond: code `overloaded` for calls
     /// that need a new one.
     counters: u64 = "1000000", "1000"..="100000000";
     /// Longest time that a call waits for quota from the ledger, also through an election; changes
     /// with a restart. Beyond: code `unreachable`.
-    quota_wait: HumanDuration = "2s", "10ms"..="2s";
+    quota_wait: HumanDuration = "2s", "10ms"..="2s", Unordered;
     /// How long a full audit queue may delay a call. Beyond: code `audit`.
     audit_wait: HumanDuration = "100ms", "0ms"..="10s";
     /// On shutdown: how long `/readyz` replies 503 while connections are still accepted, so that load balancers notice.
-    drain_delay: HumanDuration = "8s", "0s"..="10m";
+    drain_delay: HumanDuration = "8s", "0s"..="10m", Harmless;
     /// On shutdown: how long calls in flight may take to finish.
-    drain_timeout: HumanDuration = "30s", "0s"..="1h";
+    drain_timeout: HumanDuration = "30s", "0s"..="1h", Harmless;
 }

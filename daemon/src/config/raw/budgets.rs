@@ -1,5 +1,6 @@
 //! Prices and budgets, as typed.
 
+use crate::config::keys::KeyProperty::NeverBlank;
 use crate::view::GrantTerms;
 use proto::{
     doc::{Any, Spanned},
@@ -21,12 +22,15 @@ pub struct Money(#[schemars(with = "f64", range(min = 0))] pub u64);
 pub struct Budget {
     /// The total that all callers of the grant may spend in one window. Default: no bound.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(extend("x-key" = [NeverBlank]))]
     pub max: Option<Spanned<Money>>,
     /// The amount that each person of a grant with `who` may spend in one window. Default: no bound.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(extend("x-key" = [NeverBlank]))]
     pub per_person: Option<Spanned<Money>>,
     /// `day`, `week`, `month` (UTC calendar), or a duration such as `12h`. Default: `month`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(extend("x-key" = [NeverBlank]))]
     pub window: Option<Spanned<String>>,
 }
 

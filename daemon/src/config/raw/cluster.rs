@@ -1,5 +1,6 @@
 //! The `cluster` section as typed.
 
+use crate::config::keys::KeyProperty::{LowerIsStricter, NeverBlank};
 use crate::config::units::{HumanDuration, SecretRef};
 use proto::doc::Spanned;
 use schemars::JsonSchema;
@@ -35,14 +36,17 @@ pub struct Cluster {
     pub role: Option<Spanned<Role>>,
     /// Grants that are kept in the cluster are refused as `unreachable` when the node could not confirm for this long
     /// that they are still valid; `1s` to `1h`. Default: `5s`.
+    #[schemars(extend("x-key" = [LowerIsStricter]))]
     pub freshness_max: Option<Spanned<HumanDuration>>,
     /// What becomes of the grants in this node's files when it has heard nothing for `freshness_max`, and so may have
     /// missed a stop: `allow` or `deny`. Default: `deny`, except on a single node, and for calls
     /// whose limits all have `on_unreachable: allow`.
+    #[schemars(extend("x-key" = [NeverBlank]))]
     pub when_silent: Option<WhenSilent>,
     /// Allows servers that are kept in the cluster to be commands, which this node then starts. Everyone who can change
     /// the cluster's resources can then run programs here. Default: false, except on a single node without `admin.tcp`
     /// that runs as the ordinary user who owns the folder of this file.
+    #[schemars(extend("x-key" = [NeverBlank]))]
     pub commands_from_cluster: Option<bool>,
     /// Backups that a voter makes by itself, as `tollgate cluster snapshot` does. Default: none.
     pub backups: Option<Backups>,

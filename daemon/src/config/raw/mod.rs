@@ -1,5 +1,5 @@
 //! The configuration as typed. Every key's comment is its documentation: meaning, default, minimum, unit; the JSON
-//! Schema and the reference page are made from them.
+//! Schema and the reference page are made from them. [`keys`](super::keys) explains `x-key`.
 
 mod access;
 mod admin_people;
@@ -24,6 +24,10 @@ pub use servers::{CallerValue, Endpoint, Header, Processes, Roots, Server, User}
 pub use telemetry::Telemetry;
 
 use super::units::{ByteSize, HumanDuration, SecretRef};
+use crate::config::keys::KeyProperty::{
+    FewerIsStricter, Harmless, HigherIsStricter, InView, LowerIsStricter, NeverBlank, NoEffect,
+    OfNode, Shown,
+};
 use proto::doc::{Entries, OneOrMany, Spanned};
 use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, Serialize};
@@ -34,6 +38,7 @@ use serde::{Deserialize, Deserializer, Serialize};
 #[schemars(title = "Tollgate configuration")]
 pub struct Config {
     /// Where clients connect. Default: one plain listener at `127.0.0.1:7420`.
+    #[schemars(extend("x-key" = [OfNode]))]
     pub listeners: Option<Spanned<Vec<Listener>>>,
     /// The MCP servers behind the gateway by name (1 to 64 of `A-Z a-z 0-9 _ . -`); each is served at `/mcp/<name>`.
     /// Default: none.
@@ -41,9 +46,12 @@ pub struct Config {
     pub servers: Entries<Server>,
     /// Paths for several servers by name, each served at `/mcp/<name>`. `/mcp` always has all servers of a grant. Default: none.
     #[serde(deserialize_with = "or_default")]
+    // At an endpoint, a caller gets only the servers of its grant.
+    #[schemars(extend("x-key" = [Shown, Harmless]))]
     pub endpoints: Entries<Endpoint>,
     /// Policies by name (1 to 64 of `A-Z a-z 0-9 _ . -`). Default: none.
     #[serde(deserialize_with = "or_default")]
+    #[schemars(extend("x-key" = [InView]))]
     pub policies: Entries<Policy>,
     /// Access sets by name (1 to 64 of `A-Z a-z 0-9 _ . -`): servers with their policies, for many grants. Default: none.
     #[serde(deserialize_with = "or_default")]
@@ -53,10 +61,12 @@ pub struct Config {
     pub auth: OneOrMany<Issuer>,
     /// Who may use which server under which policy. Default: none.
     #[serde(deserialize_with = "or_default")]
+    #[schemars(extend("x-key" = [InView]))]
     pub grants: Vec<Grant>,
     /// Files that hold further grants, each a list as under `grants` of at most 4 MiB (about 25,000 grants). Default:
     /// none.
     #[serde(deserialize_with = "or_default")]
+    #[schemars(extend("x-key" = [InView]))]
     pub grants_files: Vec<Spanned<String>>,
     /// The default of `cluster.data_dir`, for a gateway that has no section `cluster`. Default: none.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -67,6 +77,7 @@ pub struct Config {
     /// Rules for every grant on every server, beside the grant's own policy. Default: none.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Option<proto::policy::dialect::BaselineDocument>")]
+    #[schemars(extend("x-key" = [InView]))]
     pub baseline: Option<serde_json::Value>,
     /// Outside decision servers by name, for `authorize` in policies. Default: none.
     #[serde(deserialize_with = "or_default")]
@@ -77,35 +88,45 @@ pub struct Config {
     /// Host names, without port, that the gateway answers to beyond loopback names and its listeners' addresses.
     /// Default: none.
     #[serde(deserialize_with = "or_default")]
+    #[schemars(extend("x-key" = [Shown, OfNode, FewerIsStricter]))]
     pub hosts: Vec<Spanned<String>>,
     /// Web origins, e.g. `https://app.example.com`, that may call the gateway beyond those of accepted hosts.
     /// Default: none.
     #[serde(deserialize_with = "or_default")]
+    #[schemars(extend("x-key" = [Shown, OfNode, FewerIsStricter]))]
     pub origins: Vec<Spanned<String>>,
     /// Every bound of the gateway.
     #[serde(deserialize_with = "or_default")]
+    #[schemars(extend("x-key" = [Shown, OfNode, LowerIsStricter]))]
     pub bounds: Bounds,
     /// Where the audit trail is written.
     #[serde(deserialize_with = "or_default")]
+    #[schemars(extend("x-key" = [OfNode]))]
     pub audit: Audit,
     /// The admin API.
     #[serde(deserialize_with = "or_default")]
+    #[schemars(extend("x-key" = [OfNode]))]
     pub admin: Admin,
     /// The node's cluster. A node alone is a cluster of one.
     #[serde(deserialize_with = "or_default")]
     pub cluster: Cluster,
     /// The gateway's log messages, on standard error.
     #[serde(deserialize_with = "or_default")]
+    #[schemars(extend("x-key" = [OfNode, NoEffect]))]
     pub log: Log,
     /// Spans for an OpenTelemetry collector.
     #[serde(deserialize_with = "or_default")]
+    #[schemars(extend("x-key" = [OfNode, NoEffect]))]
     pub telemetry: Telemetry,
     /// The secret with which counters' names are hashed, at least 16 bytes; the same on every node of a cluster, which
     /// refuses others. Changing it starts every counter anew. Default: the cluster's own, in `cluster.data_dir`.
+    #[schemars(extend("x-key" = [OfNode]))]
     pub identity_secret: Option<Spanned<SecretRef>>,
     /// Threads that serve connections, at most 1,024; 0 = one a core. Default: 0.
+    #[schemars(extend("x-key" = [OfNode, NoEffect]))]
     pub runtimes: Option<Spanned<u64>>,
     /// How often files are checked for changes, at least `100ms`; `0s` = never, only on SIGHUP. Default: `1s`.
+    #[schemars(extend("x-key" = [OfNode, NoEffect]))]
     pub reload_interval: Option<Spanned<HumanDuration>>,
 }
 
@@ -127,12 +148,14 @@ pub struct Listener {
     /// IP address and port, e.g. `127.0.0.1:7420` or `[::1]:7420`; port 0 takes a free one. Required.
     pub address: Spanned<String>,
     /// TLS. Default: none.
+    #[schemars(extend("x-key" = [NeverBlank]))]
     pub tls: Option<ListenerTls>,
     /// Allows a listener without TLS off loopback, where tokens can be read on the way. Default: false.
     #[serde(default)]
     pub insecure: bool,
     /// What is served here: `mcp` (`/mcp/<server>`), `health` (`/healthz`, `/readyz`), `metrics` (`/metrics`). Default:
     /// all three on loopback, `mcp` and `health` elsewhere.
+    #[schemars(extend("x-key" = [NeverBlank]))]
     pub serve: Option<Spanned<Vec<Surface>>>,
     /// Addresses and networks, e.g. `10.0.0.0/24`, of load balancers that begin each connection with the PROXY protocol,
     /// version 1 or 2. Default: none.
@@ -166,6 +189,7 @@ pub struct ListenerTls {
     pub key: Spanned<String>,
     /// PEM file with the authorities whose client certificates are accepted. Default: no client certificates are
     /// requested.
+    #[schemars(extend("x-key" = [NeverBlank]))]
     pub client_ca: Option<Spanned<String>>,
     /// Whether a client must have a certificate where `client_ca` is set. Default: `required`.
     pub client_auth: Option<Spanned<ClientAuth>>,
@@ -201,10 +225,12 @@ pub struct Grant {
     /// Required.
     pub id: Spanned<String>,
     /// A name for people, at most 128 bytes. Default: none.
+    #[schemars(extend("x-key" = [NoEffect]))]
     pub label: Option<Spanned<String>>,
     /// The client that holds it, at most 64 bytes. Grants with the same one share their marks, and the audit trail names
     /// it. Default: none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(extend("x-key" = [Shown]))]
     pub client: Option<Spanned<String>>,
     /// Only in a stored grant: the hash of a token of the imported grant in a file whose place it takes. Commands write
     /// it. Default: none.
@@ -220,6 +246,7 @@ pub struct Grant {
     pub token_sha256: OneOrMany<Spanned<String>>,
     /// The people whom it is for, by the claims of their tokens from `auth`: `everyone`, or claims that must all hold, each
     /// with a value or a list of which one suffices. Each person has limits of their own. Default: none.
+    #[schemars(extend("x-key" = [Shown]))]
     pub who: Option<Who>,
     /// Makes it a restriction, which needs `who` and gives nothing. At each of its servers, its
     /// policy applies beside that of the grant which serves the person. Default: false.
@@ -229,35 +256,44 @@ pub struct Grant {
     /// `expires`. While the person matches that grant, it adds to its servers and stays within its
     /// budget's `max`. Default: none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(extend("x-key" = [NeverBlank, Shown]))]
     pub extends: Option<Spanned<String>>,
     /// Only in an exception: the restrictions that do not apply at its servers, one or a list of at
     /// most 16. One that is in a file is lifted only by a file. Default: none.
     #[serde(default, skip_serializing_if = "has_none")]
+    #[schemars(extend("x-key" = [Shown]))]
     pub lifts: OneOrMany<Spanned<String>>,
     /// Only in a stored grant with `who`, from 1 to 1000000: of those that match a person, the one with the lowest rank
     /// wins. Default: it comes after all that have a rank, in the order of the ids.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(extend("x-key" = [Shown]))]
     pub rank: Option<Spanned<u32>>,
     /// Tokens that were replaced, each with the moment from which it is refused; at most 8. Default: none.
     #[serde(default)]
     pub former_tokens: Vec<FormerToken>,
     /// Date and time (RFC 3339) from which the grant is refused. Default: never.
+    #[schemars(extend("x-key" = [NeverBlank, Shown]))]
     pub expires: Option<Spanned<String>>,
     /// Refuses the grant, and keeps its name for the audit trail. With `who` it refuses those people under every grant.
     /// Default: false.
     #[serde(default)]
+    #[schemars(extend("x-key" = [Shown]))]
     pub revoked: bool,
     /// The access sets whose servers it may use, one or a list of at most 16. For a server that several have, `servers` wins,
     /// then the set that is named first. Default: none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(extend("x-key" = [Shown]))]
     pub access: Option<OneOrMany<Spanned<String>>>,
     /// The servers it may use, each with the name of its policy there; without a policy (`null`) every call is denied.
     /// A restriction takes patterns too, as an access set does. Default: none.
     #[serde(default)]
+    #[schemars(extend("x-key" = [Shown]))]
     pub servers: Entries<Option<Spanned<String>>>,
     /// How long a call waits for an approval in all, at most `10m`. Its agent then gets a plain result, which every
     /// framework can read. Default: `approvals.hold`, after which clients of 2026-07-28 repeat the call by themselves.
+    // However long a call waits, it runs only with an approval.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(extend("x-key" = [NeverBlank, Shown, Harmless]))]
     pub hold_max: Option<Spanned<HumanDuration>>,
     /// What it may spend on tools with `prices`, at all of its servers together. Default: no bound.
     #[serde(
@@ -266,6 +302,7 @@ pub struct Grant {
         skip_serializing_if = "Option::is_none"
     )]
     #[schemars(with = "Option<Budget>", !default)]
+    #[schemars(extend("x-key" = [Shown]))]
     pub budget: Option<Spanned<Budget>>,
 }
 
@@ -287,6 +324,7 @@ pub struct Audit {
     pub sink: Option<Sink>,
     /// Lines that may wait for the sink, 1 to 1,048,576; beyond, calls wait (`bounds.audit_wait`) and are then refused.
     /// Default: 16384.
+    #[schemars(extend("x-key" = [Harmless]))]
     pub queue: Option<Spanned<u64>>,
 }
 
@@ -309,16 +347,19 @@ pub struct AuditFile {
     /// The open file, made with mode 0600; its directory must exist. Required.
     pub path: Spanned<String>,
     /// The file is closed and a new one begun at this size, at least `64KiB`. Default: `128MiB`.
+    #[schemars(extend("x-key" = [HigherIsStricter]))]
     pub rotate_bytes: Option<Spanned<ByteSize>>,
     /// The file is closed and a new one begun at this age, at least `1m`. Default: age does not matter.
     pub rotate_age: Option<Spanned<HumanDuration>>,
     /// Closed files that are kept, at most 10,000. Default: 16.
+    #[schemars(extend("x-key" = [HigherIsStricter]))]
     pub keep: Option<Spanned<u64>>,
     /// With less free space than this, `tollgate status` fails and an alert fires; `0B` = not
     /// checked. Default: `256MiB`.
     pub min_free: Option<Spanned<ByteSize>>,
     /// `best_effort` removes the oldest closed files beyond `keep`. `required` removes nothing, and
     /// denies calls below `min_free`. Default: `best_effort`.
+    #[schemars(extend("x-key" = [NeverBlank]))]
     pub retain: Option<Spanned<Retain>>,
 }
 
@@ -355,6 +396,7 @@ pub struct Admin {
     /// A TCP listener beside it. Default: none.
     pub tcp: Option<Spanned<AdminTcp>>,
     /// Who may use `tcp`, each with a role; at most 1,000. A reload changes them. Default: none.
+    #[schemars(extend("x-key" = [InView]))]
     pub people: Option<Vec<AdminPerson>>,
 }
 
@@ -365,6 +407,7 @@ pub struct AdminTcp {
     /// IP address and port. Without `tls` it must be a loopback address. Required.
     pub address: Spanned<String>,
     /// TLS. Default: none.
+    #[schemars(extend("x-key" = [NeverBlank]))]
     pub tls: Option<AdminTls>,
     /// `sha256:` and the 64 hexadecimal digits of the SHA-256 of the token that makes its bearer admin. Default: none.
     pub token_sha256: Option<Spanned<String>>,
@@ -379,9 +422,11 @@ pub struct AdminTls {
     /// PEM file with the private key. Required.
     pub key: Spanned<String>,
     /// PEM file with the authorities whose client certificates are accepted. Default: none.
+    #[schemars(extend("x-key" = [NeverBlank]))]
     pub client_ca: Option<Spanned<String>>,
     /// The role that a certificate of `client_ca` gives by itself, or `none`. Default: `admin` without `admin.people` and
     /// `token_sha256`, and otherwise `none`.
+    #[schemars(extend("x-key" = [NeverBlank]))]
     pub client_ca_role: Option<Spanned<CertificateRole>>,
 }
 

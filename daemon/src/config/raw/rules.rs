@@ -1,5 +1,6 @@
 //! Overrides of tools, and outside deciders and scanners, as typed.
 
+use crate::config::keys::KeyProperty::{NeverBlank, OfNode, SecretEntries};
 use crate::{
     config::units::{ByteSize, HumanDuration, Text},
     view::ScannerApi,
@@ -39,6 +40,7 @@ pub struct Decider {
     pub url: Spanned<String>,
     /// Headers added to every request. Default: none.
     #[serde(default)]
+    #[schemars(extend("x-key" = [SecretEntries]))]
     pub headers: Entries<Spanned<Text>>,
     /// How long a call waits for its answer, `10ms` to `30s`. Default: `2s`.
     pub timeout: Option<Spanned<HumanDuration>>,
@@ -54,8 +56,10 @@ pub struct Decider {
     #[serde(default)]
     pub encode_ids: bool,
     /// An outbound proxy, as for a server. Default: none.
+    #[schemars(extend("x-key" = [OfNode]))]
     pub proxy: Option<Spanned<String>>,
     /// PEM file with the certificates to trust instead of the system's. Default: none.
+    #[schemars(extend("x-key" = [OfNode]))]
     pub ca_file: Option<Spanned<String>>,
 }
 
@@ -71,9 +75,11 @@ pub struct Scanner {
     pub config_id: Option<Spanned<String>>,
     /// A sentence that it must block or rewrite, of up to 1 KiB. Each node sends it twice a minute,
     /// and a scanner that passes it counts as down. Default: none, so any answer is believed.
+    #[schemars(extend("x-key" = [NeverBlank]))]
     pub objects_to: Option<Spanned<String>>,
     /// Headers added to every request. Default: none.
     #[serde(default)]
+    #[schemars(extend("x-key" = [SecretEntries]))]
     pub headers: Entries<Spanned<Text>>,
     /// How long a message waits for its verdict, `10ms` to `5m`. Default: `30s`.
     pub timeout: Option<Spanned<HumanDuration>>,
@@ -81,7 +87,9 @@ pub struct Scanner {
     /// not pass. Default: `512KiB`.
     pub text_max: Option<Spanned<ByteSize>>,
     /// An outbound proxy, as for a server. Default: none.
+    #[schemars(extend("x-key" = [OfNode]))]
     pub proxy: Option<Spanned<String>>,
     /// PEM file with the certificates to trust instead of the system's. Default: none.
+    #[schemars(extend("x-key" = [OfNode]))]
     pub ca_file: Option<Spanned<String>>,
 }

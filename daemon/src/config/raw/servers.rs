@@ -1,5 +1,8 @@
 //! A server behind the gateway, as typed.
 
+use crate::config::keys::KeyProperty::{
+    FewerIsStricter, Harmless, LowerIsStricter, NeverBlank, OfNode, SecretEntries, Shown,
+};
 use crate::{
     config::units::{ByteSize, HumanDuration, SecretRef, Text},
     view::{
@@ -21,8 +24,10 @@ pub struct Server {
     /// `http` or `https` URL, of streamable HTTP or of HTTP+SSE. Default: none; a server has this or `command`.
     pub url: Option<Spanned<String>>,
     /// What `url` speaks: `http` (streamable HTTP), `sse` (HTTP+SSE), or `auto` to find out. Default: `auto`.
+    #[schemars(extend("x-key" = [Shown]))]
     pub transport: Option<Spanned<HttpTransport>>,
     /// Headers added to every request to `url`; `Host` replaces that of the URL. Default: none.
+    #[schemars(extend("x-key" = [SecretEntries]))]
     pub headers: Option<Spanned<Entries<Spanned<Header>>>>,
     /// Headers of the client that are passed on to `url`, at most 32. Default: none.
     pub forward_headers: Option<Spanned<Vec<Spanned<String>>>>,
@@ -34,9 +39,11 @@ pub struct Server {
     /// `id_jag` needs it.
     pub client_id: Option<Spanned<String>>,
     /// That client's secret. Default: none.
+    #[schemars(extend("x-key" = [OfNode]))]
     pub client_secret: Option<Spanned<Text>>,
     /// PEM file with that client's P-256 or RSA key, instead of a secret (`private_key_jwt`). A certificate in it is named in
     /// `x5t`. Default: none.
+    #[schemars(extend("x-key" = [OfNode]))]
     pub client_key_file: Option<Spanned<String>>,
     /// The `kid` of that key. Default: none.
     pub client_key_id: Option<Spanned<String>>,
@@ -64,12 +71,16 @@ pub struct Server {
     /// The URL at which tokens are revoked. Default: from the metadata.
     pub revocation_endpoint: Option<Spanned<String>>,
     /// PEM file with the authorities to trust for `url` instead of the system's. Default: the system's.
+    #[schemars(extend("x-key" = [OfNode]))]
     pub ca_file: Option<Spanned<String>>,
     /// PEM file with the client certificate that `url` is shown, and its chain. Default: none.
+    #[schemars(extend("x-key" = [OfNode]))]
     pub cert_file: Option<Spanned<String>>,
     /// PEM file with the private key of that certificate. Default: the key is in `cert_file`.
+    #[schemars(extend("x-key" = [OfNode]))]
     pub key_file: Option<Spanned<String>>,
     /// The way to `url`: the URL of an HTTP proxy, `env` (as HTTPS_PROXY, HTTP_PROXY and NO_PROXY say) or `none`. Default: `none`.
+    #[schemars(extend("x-key" = [OfNode]))]
     pub proxy: Option<Spanned<String>>,
 
     /// Program to start, found in PATH when it holds no `/`. Default: none; a server has this or `url`.
@@ -77,53 +88,72 @@ pub struct Server {
     /// Its arguments. Default: none.
     pub args: Option<Spanned<Vec<String>>>,
     /// Its environment beyond PATH, LANG, HOME, TMPDIR, USER, LOGNAME and SHELL. Default: none.
+    #[schemars(extend("x-key" = [SecretEntries]))]
     pub env: Option<Spanned<Entries<Spanned<Text>>>>,
     /// Names of the gateway's environment variables that are passed on. Default: none.
+    #[schemars(extend("x-key" = [Shown]))]
     pub pass_env: Option<Spanned<Vec<Spanned<String>>>>,
     /// Its working directory. Default: its home; with `same_user` the gateway's.
+    #[schemars(extend("x-key" = [OfNode]))]
     pub dir: Option<Spanned<String>>,
     /// How processes are shared: `session` = one a session, `shared` = the same as `state: none`. Default: as `state` says.
     pub processes: Option<Spanned<Processes>>,
     /// Most processes at once, at least 1. Default: `bounds.processes_server`.
+    #[schemars(extend("x-key" = [NeverBlank, OfNode]))]
     pub processes_max: Option<Spanned<u64>>,
     /// Numeric user and group to run as, neither root nor the gateway's. Default: a user that no other server has.
+    #[schemars(extend("x-key" = [OfNode]))]
     pub user: Option<Spanned<User>>,
     /// Whether it runs as the gateway's user, who can read all secrets and change grants. Default: false.
+    #[schemars(extend("x-key" = [Shown]))]
     pub same_user: Option<Spanned<bool>>,
     /// Most memory of a process (on Linux its private writable memory), at least `16MiB`. Default: not limited.
+    #[schemars(extend("x-key" = [NeverBlank, OfNode]))]
     pub memory: Option<Spanned<ByteSize>>,
     /// Most processor time of a process, whole seconds, at least `1s`. Default: not limited.
+    #[schemars(extend("x-key" = [NeverBlank, OfNode]))]
     pub cpu: Option<Spanned<HumanDuration>>,
     /// Most open files of a process, at least 16. Default: 1024.
+    #[schemars(extend("x-key" = [OfNode]))]
     pub files: Option<Spanned<u64>>,
 
     /// For whom it remembers something between calls: `none` (all grants share a connection or process), `grant` (clients without
     /// a session share one), `session` (only clients with a session get the server) or `client` (the same, and `/mcp` makes the
     /// others begin one). Default: `grant`.
+    #[schemars(extend("x-key" = [NeverBlank, Shown]))]
     pub state: Option<Spanned<State>>,
     /// What the names of its tools, prompts and events begin with at `/mcp`, up to 32 of `A-Z a-z 0-9 _ -`; `""` for none. Default: its name.
+    #[schemars(extend("x-key" = [Shown]))]
     pub prefix: Option<Spanned<String>>,
     /// Methods passed on although the MCP versions that Tollgate knows do not have them, at most 64. Default: none.
+    #[schemars(extend("x-key" = [Shown, FewerIsStricter]))]
     pub extra_methods: Vec<Spanned<String>>,
     /// The origins to which it may post events for an agent, such as `https://hooks.example.com`, at most 64. Default: none.
+    #[schemars(extend("x-key" = [Shown, FewerIsStricter]))]
     pub webhook_origins: Vec<Spanned<String>>,
     /// Whose roots (directories that a server may work in) it is told: `none`, or those of its `client`, which can name any
     /// directory. Default: `none`.
+    #[schemars(extend("x-key" = [Shown]))]
     pub roots: Option<Spanned<Roots>>,
     /// Timeout of one call, at least `100ms`; each report of progress renews it. Default: `bounds.upstream_timeout`.
+    #[schemars(extend("x-key" = [NeverBlank, Shown, Harmless]))]
     pub timeout: Option<Spanned<HumanDuration>>,
     /// Most calls in flight, at least 1. Default: `bounds.calls_server`.
+    #[schemars(extend("x-key" = [NeverBlank, OfNode, LowerIsStricter]))]
     pub calls: Option<Spanned<u64>>,
     /// For how long `/mcp` shows its lists again without asking it; `0s` for never. Default: as its `ttlMs` says, at most `1h`.
+    #[schemars(extend("x-key" = [Shown, Harmless]))]
     pub list_ttl: Option<Spanned<HumanDuration>>,
     /// What becomes of a tool, a prompt or instructions that differ from those that were seen first: `watch` reports them, `enforce`
     /// also withholds them until an operator accepts them, and `off` compares nothing. Default: `watch`.
+    #[schemars(extend("x-key" = [NeverBlank, Shown]))]
     pub pin: Option<Spanned<PinMode>>,
     /// Overrides by a tool's own name, at most 1000. Default: none.
     pub tools: Option<Entries<super::ToolOverride>>,
     /// What a call costs, by a tool's own name or by a pattern with `*`, at most 1000. A grant's
     /// `budget` counts that. Default: every tool is free.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(extend("x-key" = [NeverBlank, Shown]))]
     pub prices: Option<Entries<Spanned<super::Price>>>,
 }
 
@@ -236,6 +266,7 @@ pub enum Processes {
 #[serde(deny_unknown_fields, default)]
 pub struct Endpoint {
     /// Its servers. A caller gets those that its grant covers. Default: all.
+    #[schemars(extend("x-key" = [NeverBlank]))]
     pub servers: Option<Vec<Spanned<String>>>,
     /// Whether it lists only `find_tools` and `call_tool`, with which an agent finds and calls the others. Default: false.
     pub search: bool,

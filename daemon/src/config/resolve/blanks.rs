@@ -2,51 +2,21 @@
 //! Read as not written, each would lift its bound without a word.
 
 use super::Resolver;
-use crate::view::DefinedIn;
+use crate::{
+    config::keys::{ConfigKey, KeyProperty},
+    view::DefinedIn,
+};
 use proto::doc::{Entry, Node, ProblemKind, Severity, Value};
 
-/// Where a grant is in a configuration.
-pub(super) const GRANT: &str = "grants/";
-/// Where a server is in a configuration.
-pub(super) const SERVER: &str = "servers/*/";
-
-/// Paths in a configuration. They pass through lists, and `*` stands for any name.
-const BOUNDS: &[&str] = &[
-    "admin/tcp/tls",
-    "admin/tcp/tls/client_ca",
-    "admin/tcp/tls/client_ca_role",
-    "approvals/notify/events",
-    "audit/sink/file/retain",
-    "auth/clients",
-    "cluster/commands_from_cluster",
-    "cluster/when_silent",
-    "endpoints/*/servers",
-    "grants/budget/max",
-    "grants/budget/per_person",
-    "grants/budget/window",
-    "grants/expires",
-    "grants/extends",
-    "grants/hold_max",
-    "listeners/serve",
-    "listeners/tls",
-    "listeners/tls/client_ca",
-    "scanners/*/objects_to",
-    "servers/*/calls",
-    "servers/*/cpu",
-    "servers/*/memory",
-    "servers/*/pin",
-    "servers/*/prices",
-    "servers/*/processes_max",
-    "servers/*/state",
-    "servers/*/timeout",
-];
+/// Most documents have no blank, and so do without the tree of keys.
+type Place = fn() -> &'static ConfigKey;
 
 impl Resolver<'_> {
-    /// Reports the blank bounds of a node that is at `place` in a configuration.
+    /// Reports the blank bounds of a node, which is the value of the key that `place` returns.
     ///
     /// A document of the cluster may have been stored by an earlier release, and must stay active.
     /// It gets warnings, for which a new document is refused before it is stored.
-    pub(super) fn blank_bounds(&mut self, node: &Node, place: &str) {
+    pub(super) fn blank_bounds(&mut self, node: &Node, place: Place) {
         let severity = match self.origin {
             DefinedIn::File => Severity::Error,
             DefinedIn::Cluster => Severity::Warning,
@@ -63,26 +33,26 @@ impl Resolver<'_> {
     }
 }
 
-fn blanks<'n>(node: &'n Node, place: &str) -> Vec<&'n Entry> {
+fn blanks(node: &Node, place: Place) -> Vec<&Entry> {
     let mut found = Vec::new();
-    for path in BOUNDS.iter().filter_map(|path| path.strip_prefix(place)) {
-        collect(node, path, &mut found);
-    }
+    collect(node, place, &mut Vec::new(), &mut found);
     found
 }
 
-fn collect<'n>(node: &'n Node, path: &str, found: &mut Vec<&'n Entry>) {
+fn collect<'n>(node: &'n Node, place: Place, path: &mut Vec<&'n str>, found: &mut Vec<&'n Entry>) {
     if let Value::List(items) = &node.value {
-        return items.iter().for_each(|item| collect(item, path, found));
+        for item in items {
+            collect(item, place, path, found);
+        }
     }
-    let (key, rest) = path.split_once('/').unwrap_or((path, ""));
-    let entries = node.entries().iter();
-    for entry in entries.filter(|entry| key == "*" || entry.key == key) {
-        if !rest.is_empty() {
-            collect(&entry.value, rest, found);
-        } else if entry.value.value == Value::Null {
+    for entry in node.entries() {
+        path.push(&entry.key);
+        let key = || path.iter().copied().fold(place(), ConfigKey::child);
+        if entry.value.value == Value::Null && key().has(KeyProperty::NeverBlank) {
             found.push(entry);
         }
+        collect(&entry.value, place, path, found);
+        path.pop();
     }
 }
 
@@ -90,7 +60,7 @@ fn collect<'n>(node: &'n Node, path: &str, found: &mut Vec<&'n Entry>) {
 mod tests {
     use super::*;
 
-    fn keys(text: &str, place: &str) -> Vec<String> {
+    fn keys(text: &str, place: Place) -> Vec<String> {
         let node = proto::doc::parse(text).unwrap();
         let found = blanks(&node, place).into_iter();
         found.map(|entry| entry.key.clone()).collect()
@@ -98,20 +68,26 @@ mod tests {
 
     #[test]
     fn a_blank_bound_is_found_through_lists_and_names() {
-        assert_eq!(keys("auth: { clients: }", ""), ["clients"]);
-        assert_eq!(keys("auth: [{}, { clients: null }]", ""), ["clients"]);
-        assert_eq!(keys("servers: { a: {}, b: { pin: } }", ""), ["pin"]);
+        assert_eq!(keys("auth: { clients: }", ConfigKey::root), ["clients"]);
         assert_eq!(
-            keys("[{ budget: { max: , per_person: 1 } }]", GRANT),
+            keys("auth: [{}, { clients: null }]", ConfigKey::root),
+            ["clients"]
+        );
+        assert_eq!(
+            keys("servers: { a: {}, b: { pin: } }", ConfigKey::root),
+            ["pin"]
+        );
+        assert_eq!(
+            keys("[{ budget: { max: , per_person: 1 } }]", ConfigKey::grant),
             ["max"]
         );
-        assert_eq!(keys("prices:", SERVER), ["prices"]);
+        assert_eq!(keys("prices:", ConfigKey::server), ["prices"]);
     }
 
     #[test]
     fn a_name_or_another_key_may_be_blank() {
         let grant = "{ label: , servers: { expires: , max: } }";
-        assert!(keys(grant, GRANT).is_empty());
-        assert!(keys("oauth_params: { state: }", SERVER).is_empty());
+        assert!(keys(grant, ConfigKey::grant).is_empty());
+        assert!(keys("oauth_params: { state: }", ConfigKey::server).is_empty());
     }
 }

@@ -9,6 +9,7 @@ use crate::{
         documents::change::check_label,
         grant_entry::{self, GrantEntry},
         kept_revocations::{self, Revocations},
+        keys::ConfigKey,
         raw,
     },
     hash::hash_token,
@@ -198,7 +199,7 @@ impl Resolver<'_> {
                 } else if let Some(node) = node
                     && let Some(grants) = resolver.read::<Vec<raw::Grant>>(&node)
                 {
-                    resolver.blank_bounds(&node, super::blanks::GRANT);
+                    resolver.blank_bounds(&node, ConfigKey::grant);
                     for grant in &grants {
                         resolver.grant(grant, &mut known);
                     }

@@ -194,7 +194,7 @@ impl Resolver<'_> {
             return Err(failed(self));
         }
         self.add_doubts(&document, &policies::inline_places(node));
-        self.blank_bounds(node, "");
+        self.blank_bounds(node, super::keys::ConfigKey::root);
         let config: raw::Config = self.read(node).ok_or_else(|| failed(self))?;
         let bounds = config
             .bounds

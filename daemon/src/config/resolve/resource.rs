@@ -5,14 +5,15 @@
 
 pub(crate) use super::command::NEEDS_SAME_USER;
 use super::{
-    AccessSet, DefinedIn, GrantDocument, PolicyDocument, Resolver, blanks,
-    policies::CompileSettings, servers::is_secret_in_every_release,
+    AccessSet, DefinedIn, GrantDocument, PolicyDocument, Resolver, policies::CompileSettings,
+    servers::is_secret_in_every_release,
 };
 use crate::{
     bounds::Bounds,
     config::{
         FileProblem, Loaded, Sources,
         documents::grant::{APPLIED, GENERATION},
+        keys::ConfigKey,
         raw,
         units::Text,
         watch::Seen,
@@ -126,7 +127,7 @@ fn read_server(
     is_of_first_release: fn(&raw::Server) -> bool,
 ) -> Reading<Server> {
     read(Kind::Server, name, body, with, |resolver, node| {
-        resolver.blank_bounds(node, blanks::SERVER);
+        resolver.blank_bounds(node, ConfigKey::server);
         let raw: raw::Server = resolver.read(node)?;
         resolver.first_release = is_of_first_release(&raw);
         let name = Spanned {
@@ -190,7 +191,7 @@ pub(crate) fn grant(name: &str, body: &[u8], with: Surroundings<'_>) -> Reading<
                 },
             });
         }
-        resolver.blank_bounds(&node, blanks::GRANT);
+        resolver.blank_bounds(&node, ConfigKey::grant);
         let raw: raw::Grant = resolver.read(&node)?;
         let mut grant = resolver.grant_document(&raw);
         grant.generation = generation;

@@ -6,7 +6,9 @@
 
 use crate::{
     config::{
-        Loaded, PolicyDocument, documents, raw,
+        Loaded, PolicyDocument, documents,
+        keys::{ConfigKey, KeyProperty},
+        raw,
         units::{ByteSize, HumanDuration},
     },
     file,
@@ -28,15 +30,6 @@ use std::{
     sync::Arc,
 };
 
-/// The sections of a configuration whose content is compared as the view has it.
-const IN_VIEW: [&str; 5] = [
-    "grants",
-    "grants_files",
-    "policies",
-    "baseline",
-    "admin.people",
-];
-
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Part {
     Grant,
@@ -55,6 +48,17 @@ impl Part {
             Kind::Access => Some(Self::Access),
             Kind::Server => Some(Self::Server),
             Kind::Policy | Kind::Stop => None,
+        }
+    }
+
+    /// The keys of its document.
+    pub(super) fn keys(self) -> &'static ConfigKey {
+        match self {
+            Self::Grant => ConfigKey::grant(),
+            Self::Access => ConfigKey::access(),
+            Self::Server => ConfigKey::server(),
+            Self::Person => ConfigKey::unknown(),
+            Self::Settings => ConfigKey::root(),
         }
     }
 
@@ -115,7 +119,8 @@ impl Configuration {
             file["rotate_bytes"] = json!(ByteSize(sink.rotate_bytes));
         }
         let policies = files.policies().map(|own| (own.name.clone(), own.clone()));
-        let whole = Self {
+        ConfigKey::root().remove_all(KeyProperty::InView, &mut settings);
+        Self {
             policies: policies.collect(),
             patterns: (files.restrictions.iter())
                 .map(|own| (own.id.clone(), json!(own.servers)))
@@ -125,8 +130,7 @@ impl Configuration {
             access: take(&mut settings, "access").unwrap_or_default(),
             settings,
             ..Self::of_view(view)
-        };
-        whole.without(IN_VIEW)
+        }
     }
 
     /// A view whose documents are not known.
@@ -348,7 +352,7 @@ fn merged(documents: impl Iterator<Item = Value>) -> Value {
 }
 
 /// Removes the value at a path with dots.
-pub(super) fn take(document: &mut Value, path: &str) -> Option<Value> {
+fn take(document: &mut Value, path: &str) -> Option<Value> {
     match path.split_once('.') {
         Some((key, rest)) => take(document.get_mut(key)?, rest),
         None => document.as_object_mut()?.remove(path),

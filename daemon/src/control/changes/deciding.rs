@@ -1,50 +1,17 @@
 //! What in a node's files decides calls, in the form in which nodes compare it.
 //!
-//! It is all that a [`Configuration`] describes, except for what the two lists here leave out. So a
-//! key that is added to the configuration is compared without a change here. The test in
-//! `cli/check/every_key` names a key that is not, and that is not listed as left out.
+//! It is all that a [`Configuration`] describes, except for the keys that are marked as
+//! [`KeyProperty::OfNode`]. So a key that is added to the configuration is compared without a change
+//! here. The test in `cli/check/every_key` names a key that is not, and that is not listed as left
+//! out.
 
-use super::configuration::{Configuration, Part, take};
-use crate::view::{DefinedIn, Server, Transport};
+use super::configuration::{Configuration, Part};
+use crate::{
+    config::keys::{ConfigKey, KeyProperty},
+    view::{DefinedIn, Server, Transport},
+};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
-
-/// The settings that say where a node runs, how large it is, and whom it informs.
-const SETTINGS_OF_NODE: [&str; 13] = [
-    "admin",
-    "approvals.dashboard",
-    "approvals.notify",
-    "audit",
-    "bounds",
-    "hosts",
-    "identity_secret",
-    "listeners",
-    "log",
-    "origins",
-    "reload_interval",
-    "runtimes",
-    "telemetry",
-];
-
-/// The keys whose values are paths, secrets or sizes of one machine.
-const KEYS_OF_MACHINE: [&str; 16] = [
-    "ca_file",
-    "calls",
-    "cert_file",
-    "client_key_file",
-    "client_secret",
-    "cpu",
-    "dir",
-    "files",
-    "jwks",
-    "key_file",
-    "memory",
-    "processes_max",
-    "proxy",
-    "sealed",
-    "user",
-    "vault_key",
-];
 
 impl Configuration {
     /// A name and a text for each part of the files but the settings, made one at a time.
@@ -70,7 +37,8 @@ impl Configuration {
                 Part::Server => {
                     let server = (view.servers.get(name))
                         .filter(|server| server.origin == DefinedIn::File)?;
-                    let mut written = portable(self.document(part, name)?);
+                    let mut written = self.document(part, name)?;
+                    make_portable(&mut written, part.keys());
                     for key in ["url", "command", "args"] {
                         written.as_object_mut()?.remove(key);
                     }
@@ -98,9 +66,7 @@ impl Configuration {
     /// The same for each setting.
     pub(crate) fn deciding_settings(&self) -> impl Iterator<Item = (String, String)> {
         let mut written = self.document(Part::Settings, "").unwrap_or_default();
-        for key in SETTINGS_OF_NODE {
-            take(&mut written, key);
-        }
+        make_portable(&mut written, ConfigKey::root());
         let mut settings = match written {
             Value::Object(settings) => settings,
             _ => Default::default(),
@@ -110,19 +76,8 @@ impl Configuration {
             .remove("cluster")
             .map(|mut cluster| cluster["when_silent"].take());
         settings.extend(when_silent.map(|value| ("cluster.when_silent".to_owned(), value)));
-        let settings = settings
-            .into_iter()
-            .map(|(key, value)| match (key.as_str(), value) {
-                ("deciders" | "scanners" | "endpoints", Value::Object(named)) => (
-                    key,
-                    named
-                        .into_iter()
-                        .map(|(name, entry)| (name, portable(entry)))
-                        .collect(),
-                ),
-                (_, value) => (key, portable(value)),
-            });
         settings
+            .into_iter()
             .filter(|(_, value)| !value.is_null() && *value != json!({}))
             .map(|(key, value)| (format!("the setting {key}"), canonical(value)))
     }
@@ -153,31 +108,21 @@ fn destination(server: &Server) -> Value {
     }
 }
 
-/// A document without the values that may differ between machines, and without keys that are unset.
-fn portable(mut document: Value) -> Value {
-    let mut open = vec![&mut document];
-    while let Some(value) = open.pop() {
-        match value {
-            Value::Array(items) => open.extend(items),
-            Value::Object(members) => {
-                members.retain(|key, value| {
-                    !value.is_null() && !KEYS_OF_MACHINE.contains(&key.as_str())
-                });
-                for (key, value) in members {
-                    match (key.as_str(), value) {
-                        // The keys of these are chosen by users, and may be any word.
-                        ("prices" | "tools" | "oauth_params" | "words", _) => {}
-                        ("headers" | "env", Value::Object(fields)) => {
-                            fields.values_mut().for_each(keep_claim)
-                        }
-                        (_, value) => open.push(value),
-                    }
-                }
-            }
-            _ => {}
+/// Takes out of a key's value what may differ between machines, and the keys that are unset.
+fn make_portable(value: &mut Value, key: &ConfigKey) {
+    match value {
+        Value::Array(items) => items.iter_mut().for_each(|item| make_portable(item, key)),
+        Value::Object(entries) if key.has(KeyProperty::SecretEntries) => {
+            entries.values_mut().for_each(keep_claim);
         }
+        Value::Object(members) => members.retain(|name, inner| {
+            make_portable(inner, key.child(name));
+            // Under a name that a user has chosen, `null` is a value.
+            key.field(name)
+                .is_none_or(|field| !inner.is_null() && !field.has(KeyProperty::OfNode))
+        }),
+        _ => {}
     }
-    document
 }
 
 /// Of a header or a variable, only what it takes from the caller is compared.
@@ -192,9 +137,10 @@ mod tests {
     #[test]
     fn paths_and_secrets_may_differ_and_nothing_else() {
         let server = |ca: &str, key: Value, price: u8| {
-            portable(
-                json!({ "ca_file": ca, "headers": { "X-Key": key }, "prices": { "user": price } }),
-            )
+            let mut server =
+                json!({ "ca_file": ca, "headers": { "X-Key": key }, "prices": { "user": price } });
+            make_portable(&mut server, ConfigKey::server());
+            server
         };
         let usual = server("a.pem", json!("secret"), 1);
         assert_eq!(usual, server("b.pem", json!({ "file": "key" }), 1));

@@ -8,7 +8,10 @@ use super::{
     keys::{self, ChangedKey},
 };
 use crate::{
-    config::units::{ByteSize, HumanDuration},
+    config::{
+        keys::KeyProperty,
+        units::{ByteSize, HumanDuration},
+    },
     view::{PinMode, View},
 };
 use proto::{admin::people::AdminRole, identity::Who, time::parse_rfc3339};
@@ -19,23 +22,9 @@ use std::{
     collections::{BTreeSet, HashSet},
 };
 
-/// The bounds that say how long something may take, and not whether it is admitted.
-#[rustfmt::skip]
-const OF_PATIENCE: [&str; 10] = [
-    "body_timeout", "call_life", "connect_timeout", "drain_delay", "drain_timeout", "header_timeout",
-    "idle_timeout", "list_wait", "upstream_idle", "upstream_timeout",
-];
-
-/// These keys have no part in any decision, so their changes are not reported.
+/// Keys that have no part in any decision are not reported.
 fn is_without_effect(part: Part, path: &[&str]) -> bool {
-    matches!(
-        (part, path),
-        (Part::Grant, ["label" | "applied"])
-            | (
-                Part::Settings,
-                ["log" | "runtimes" | "telemetry" | "reload_interval", ..]
-            )
-    )
+    part.keys().changes_of(path) == KeyProperty::NoEffect
 }
 
 /// What is known besides the two documents.
@@ -332,25 +321,24 @@ fn meaning(
 /// Whether a changed setting of the gateway or of a server is known to let no further call pass.
 fn is_harmless(part: Part, key: &ChangedKey<'_>) -> bool {
     let order = amounts(key).map(|[was, is]| is.cmp(&was));
-    let is_lower = order.is_some_and(Ordering::is_le);
+    match part.keys().changes_of(&key.path) {
+        KeyProperty::Harmless => true,
+        KeyProperty::LowerIsStricter => order.is_some_and(Ordering::is_le),
+        KeyProperty::HigherIsStricter => order.is_some_and(Ordering::is_ge),
+        KeyProperty::FewerIsStricter => has_all(key.was, key.is),
+        _ => is_stricter_value(part, key),
+    }
+}
+
+/// The same for the keys whose values have an order of their own.
+fn is_stricter_value(part: Part, key: &ChangedKey<'_>) -> bool {
     match (part, &key.path[..]) {
-        (Part::Settings, ["hosts" | "origins"])
-        | (Part::Server, ["extra_methods" | "webhook_origins"]) => has_all(key.was, key.is),
-        // A new session starts its limits anew, and `on_unreachable: allow` begins after the wait.
-        (Part::Settings, ["bounds", "quota_wait" | "session_idle" | "session_life"]) => false,
-        (Part::Settings, ["bounds", name]) => is_lower || OF_PATIENCE.contains(name),
-        (Part::Settings, ["cluster", "freshness_max"]) | (Part::Server, ["calls"]) => is_lower,
-        (Part::Settings, ["audit", "sink", "file", "keep" | "rotate_bytes"]) => {
-            order.is_some_and(Ordering::is_ge)
-        }
         (Part::Settings, ["audit", "sink", "file", "retain"]) => key.is == Some(&json!("required")),
         (Part::Settings, ["cluster", "when_silent"]) => {
             key.is == Some(&json!("deny")) || key.was == Some(&json!("allow"))
         }
         (Part::Settings, ["cluster", "commands_from_cluster"]) => key.is == Some(&json!(false)),
         (Part::Settings, ["cluster", "backups", ..]) => key.is.is_some_and(|own| !own.is_null()),
-        // However long a call waits, it runs only with an approval.
-        (Part::Grant, ["hold_max"]) => true,
         (Part::Grant, ["budget"]) | (Part::Server, ["prices"]) if key.was.is_none() => true,
         (Part::Grant, ["budget", "max" | "per_person"]) => {
             let [was, is] = [key.was, key.is].map(|own| own.and_then(Value::as_f64));
@@ -360,9 +348,6 @@ fn is_harmless(part: Part, key: &ChangedKey<'_>) -> bool {
             .was
             .zip(key.is)
             .is_some_and(|(was, is)| costs_as_much(was, is)),
-        // At an endpoint, a caller gets only the servers of its grant.
-        (Part::Settings, ["endpoints", ..] | ["audit", "queue"])
-        | (Part::Server, ["timeout" | "list_ttl"]) => true,
         _ => false,
     }
 }

@@ -16,39 +16,6 @@ pub(super) struct ChangedKey<'d> {
     pub(super) sentence: String,
 }
 
-/// Any other key can hold a secret, for example in an address or a command.
-fn shows_values(part: Part, path: &[&str]) -> bool {
-    matches!(
-        (part, path),
-        (
-            Part::Grant | Part::Access,
-            ["servers" | "except" | "access", ..]
-        ) | (
-            Part::Grant,
-            [
-                "who"
-                    | "client"
-                    | "expires"
-                    | "revoked"
-                    | "rank"
-                    | "budget"
-                    | "extends"
-                    | "lifts"
-                    | "hold_max",
-                ..
-            ]
-        ) | (Part::Server, ["pin" | "state" | "roots" | "transport"])
-            | (
-                Part::Server,
-                ["timeout" | "list_ttl" | "same_user" | "pass_env" | "prices"]
-            )
-            | (
-                Part::Settings,
-                ["bounds" | "endpoints" | "hosts" | "origins", ..]
-            )
-    )
-}
-
 /// Names the innermost keys that differ, so that a long value does not hide them.
 pub(super) fn changed<'d>(part: Part, old: &'d Value, new: &'d Value) -> Vec<ChangedKey<'d>> {
     let mut all = Vec::new();
@@ -99,7 +66,8 @@ fn described(part: Part, path: &[&str], was: Option<&Value>, is: Option<&Value>)
         (Some(_), None | Some(Value::Null)) if matches!(part, Part::Server | Part::Settings) => {
             vec![format!("`{key}` is removed")]
         }
-        _ if !shows_values(part, path) => vec![format!("`{key}` changes")],
+        // Any other key can hold a secret, for example in an address or a command.
+        _ if !part.keys().shows(path) => vec![format!("`{key}` changes")],
         (Some(Value::Array(old)), Some(Value::Array(new))) => {
             let mut all = Vec::new();
             for (verb, these, those) in [("gains", new, old), ("loses", old, new)] {
