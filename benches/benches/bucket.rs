@@ -1,7 +1,7 @@
 //! What one decision costs: a take and its refund, a refusal, alone and with a second thread on the same counter.
 
 use criterion::{Criterion, Throughput, criterion_group, criterion_main};
-use proto::{
+use proto_ledger::{
     limit::bucket::{Bucket, NARROW_MAX, Span},
     time::Now,
 };

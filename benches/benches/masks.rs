@@ -1,10 +1,8 @@
 //! Prints the seconds that masks for secrets and all personal data take for a file with one JSON value in each line.
 //! `benches/masks` runs it beside other filters.
 
-use proto::{
-    limit::HashKey,
-    mask::{DataKind, Mask, MaskAction, MaskSide, Masker},
-};
+use proto::mask::{DataKind, Mask, MaskAction, MaskSide, Masker};
+use proto_ledger::limit::HashKey;
 use std::{hint::black_box, time::Instant};
 
 const PASSES: u32 = 20;

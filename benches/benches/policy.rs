@@ -1,13 +1,13 @@
 //! Judging a call: exact names, globs, conditions and limits, with 10 to 10,000 tools and 1 to 50 conditions.
 
+use benches::policies::{
+    PATHS, Unused, arguments, call, members as members_of, of_conditions, of_members, of_paths,
+    of_tools,
+};
 use criterion::{BenchmarkId, Criterion, criterion_group, criterion_main};
 use proto::policy::{self, ToolCall, Verdict, report};
 use simd_json::prelude::*;
 use std::{hint::black_box, path::Path};
-use tollgate_benches::policies::{
-    PATHS, Unused, arguments, call, members as members_of, of_conditions, of_members, of_paths,
-    of_tools,
-};
 
 /// The verdict must not cost more as the policy grows.
 fn tools(c: &mut Criterion) {
@@ -153,7 +153,7 @@ fn large(c: &mut Criterion) {
             b.iter(|| report::unmatched(black_box(&loaded), &tools))
         });
     }
-    let endless = || daemon::file::document(Path::new("/dev/zero")).is_err();
+    let endless = || daemon_base::file::document(Path::new("/dev/zero")).is_err();
     assert!(endless());
     group.bench_function("a file without an end", |b| b.iter(endless));
     group.finish();

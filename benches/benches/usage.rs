@@ -1,11 +1,9 @@
 //! Prints the seconds that a month's report takes for 10,000 people. Each of them calls ten tools a
 //! day, and each of three nodes has served each of those tools for each person.
 
-use daemon::audit::totals::{Column, DailyTotals, Day, Selection};
-use proto::{
-    audit::{Record, RuleNotes},
-    id::{GrantId, RequestId, ServerName},
-};
+use daemon_base::audit::totals::{Column, DailyTotals, Day, Selection};
+use proto::audit::{Record, RuleNotes};
+use proto_ledger::id::{GrantId, RequestId, ServerName};
 use std::time::Instant;
 
 const NODES: usize = 3;
@@ -16,7 +14,7 @@ fn main() {
     let is_trial = std::env::args().any(|argument| argument == "--test");
     let people = if is_trial { 10 } else { 10_000 };
     let folder = tempfile::tempdir().expect("a folder");
-    let now_ms = daemon::clock::now().unix_ms;
+    let now_ms = daemon_base::clock::now().unix_ms;
     let open = || DailyTotals::open(folder.path(), false).expect("the totals open");
     let mut record = record();
     for _ in 0..NODES {

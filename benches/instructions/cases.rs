@@ -1,20 +1,20 @@
 //! What is counted: a name, how many bytes one call reads, and the call.
 
-use daemon::catalog::ToolDefinition;
+use benches::{
+    bodies::{alike, bounds, names, sample},
+    policies::{self, Unused, of_conditions, of_tools},
+};
 use proto::{
     mcp::Era,
     policy::{Policy, ToolCall, Verdict},
     scan::{self, Sender},
+    tool_risk::ToolDefinition,
 };
 use std::{
     cell::{Cell, RefCell},
     hint::black_box,
     net::SocketAddr,
     time::Duration,
-};
-use tollgate_benches::{
-    bodies::{alike, bounds, names, sample},
-    policies::{self, Unused, of_conditions, of_tools},
 };
 
 use crate::inside::{
@@ -165,7 +165,7 @@ pub fn all() -> Vec<Case> {
         });
     }
     cases.push(case("tool definition, simd-json", || {
-        definition(|json| ToolDefinition::read(json).ok())
+        definition(|json| daemon_core::servers::catalog::read_definition(json).ok())
     }));
     cases.push(case("tool definition, serde_json", || {
         definition(|json| serde_json::from_slice(json).ok())

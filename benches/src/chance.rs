@@ -1,6 +1,6 @@
 //! Numbers from a seed: the same bodies on every machine.
 
-use test_server::Rng;
+use loadtest_server::Rng;
 
 #[derive(Clone, Debug)]
 pub struct Chance(Rng);

@@ -1,9 +1,7 @@
 //! Policies of any size, and calls that they are evaluated for.
 
-use proto::{
-    limit::{CounterKey, HashKey, Limit},
-    policy::{self, Policy, ToolCall, Usage, compile::Site},
-};
+use proto::policy::{self, Policy, ToolCall, Usage, compile::Site};
+use proto_ledger::limit::{CounterKey, HashKey, Limit};
 use std::fmt::Write;
 
 /// Counters that have room for everything.

@@ -1,7 +1,7 @@
 //! The test of the benchmarks' bodies, which generates megabytes for each seed.
 
+use benches::bodies::{SIZES, bounds, samples};
 use proto::scan::read;
-use tollgate_benches::bodies::{SIZES, bounds, samples};
 
 #[test]
 fn a_seed_makes_the_same_well_formed_bodies_of_their_size() {

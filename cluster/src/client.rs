@@ -20,8 +20,8 @@ use crate::{
 };
 use pending::PendingRequest;
 #[cfg(feature = "faults")]
-use proto::faults::{Fault, Faults};
-use proto::{
+use proto_ledger::faults::{Fault, Faults};
+use proto_ledger::{
     command::NodeId,
     limit::{
         Identity,

@@ -4,7 +4,7 @@
 //! since, so steps of the wall clock have no effect. Voters compare their clocks, and one whose clock is wrong does not
 //! stand for election, is not invited to lead, and declines an invitation.
 
-use proto::{
+use proto_ledger::{
     command::NodeId,
     time::{Now, span},
 };

@@ -25,7 +25,7 @@ use bincode::{
     error::EncodeError,
 };
 use bytes::{Bytes, BytesMut};
-use proto::{
+use proto_ledger::{
     command::{BATCH_BYTES_MAX, Batch, COMMANDS_MAX, RULES_VERSION},
     control::BODY_BYTES_MAX,
 };

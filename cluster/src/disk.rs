@@ -1,8 +1,10 @@
 //! Makes private files and directories, and names the path in errors.
 
 use crate::error::OpenError;
-use platform::atomic_file::sync_parent;
-use platform::sys::{DirBuilderExt, OpenOptionsExt};
+use cluster_platform::{
+    atomic_file::sync_parent,
+    sys::{DirBuilderExt, OpenOptionsExt},
+};
 use std::{
     fs::{DirBuilder, File, OpenOptions},
     io,

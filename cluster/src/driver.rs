@@ -32,9 +32,9 @@ use crate::{
     transport::{Event, Incoming, Transport, Unsent},
     wire::{LogPosition, Push, Request, Response, rules_required},
 };
+use cluster_platform::{clock, simulated::ClockBrake};
 use members::{MemberList, WARN_NS};
-use platform::{clock, simulated::ClockBrake};
-use proto::{command::NodeId, control, time::Now};
+use proto_ledger::{command::NodeId, control, time::Now};
 use raft::eraftpb::{Message, MessageType};
 use refusal::RefusalLog;
 use startup::Startup;

@@ -1,6 +1,6 @@
 //! Errors that several modules return.
 
-use proto::{command::MemberRefusal, control, limit::ledger::Refusal};
+use proto_ledger::{command::MemberRefusal, control, limit::ledger::Refusal};
 use std::{fmt::Display, io, path::PathBuf};
 
 /// Why a node cannot be opened.

@@ -27,13 +27,16 @@ pub use results::{
 pub(crate) use shared::{DriverRequest, NodeInfo, Shared};
 pub use time::LedgerClock;
 
-use crate::transport::{Stats, Watcher};
-use crate::wire::{
-    Counters, DEFINITIONS_MAX, LogPosition, Operate, Push, RETURNS_MAX, Request, Response, Row,
-    Status,
+use crate::{
+    join::Token,
+    lock::lock,
+    transport::{Stats, Watcher},
+    wire::{
+        Counters, DEFINITIONS_MAX, LogPosition, Operate, Push, RETURNS_MAX, Request, Response, Row,
+        Status,
+    },
 };
-use crate::{join::Token, lock::lock};
-use proto::{
+use proto_ledger::{
     command::{MemberRefusal, NodeId, Role},
     control::Control,
     limit::{
@@ -302,7 +305,7 @@ impl Handle {
 
     /// The `max` that applies to a limit, as far as this voter has applied the log. `None`: no node
     /// defines that limit.
-    pub async fn applied_max(&self, identity: proto::limit::Identity) -> Option<u64> {
+    pub async fn applied_max(&self, identity: proto_ledger::limit::Identity) -> Option<u64> {
         let (reply, max) = oneshot::channel();
         self.driver
             .as_ref()?

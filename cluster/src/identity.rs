@@ -18,9 +18,11 @@ use crate::{
     tls::sha256,
 };
 use aws_lc_rs::rand;
-use platform::atomic_file;
-use platform::sys::{self, OpenOptionsExt};
-use proto::{
+use cluster_platform::{
+    atomic_file,
+    sys::{self, OpenOptionsExt},
+};
+use proto_ledger::{
     command::{NodeId, Role},
     limit::HashKey,
 };

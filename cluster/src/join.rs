@@ -33,7 +33,7 @@ use crate::{
     settings::JoinSecrets,
     tls::{Authority, Credentials},
 };
-use proto::{
+use proto_ledger::{
     command::{MemberRefusal, NodeId, Role},
     limit::HashKey,
 };

@@ -19,8 +19,8 @@ use crate::{
     replica::{Persist, Recovered},
     snapshot_file,
 };
-use platform::atomic_file;
-use proto::{command::NodeId, limit::ledger::Bounds};
+use cluster_platform::atomic_file;
+use proto_ledger::{command::NodeId, limit::ledger::Bounds};
 use raft::eraftpb::{Entry, HardState, Snapshot};
 use raft_engine::{Command, Config, LogBatch, MessageExt, ReadableSize, RecoveryMode};
 use std::{

@@ -19,7 +19,7 @@ use crate::{
 };
 use departures::Departures;
 use members::Members;
-use proto::{
+use proto_ledger::{
     approval::Approvals,
     command::{Batch, Command, MemberRefusal, NodeId, RULES_VERSION, Reply, Role},
     control::{Change, Control, History, Kind},
@@ -34,7 +34,7 @@ use proto::{
 macro_rules! planted {
     ($machine:expr, $fault:ident) => {{
         #[cfg(feature = "faults")]
-        let is_planted = $machine.faults.has(proto::faults::Fault::$fault);
+        let is_planted = $machine.faults.has(proto_ledger::faults::Fault::$fault);
         #[cfg(not(feature = "faults"))]
         let is_planted = false;
         is_planted
@@ -87,7 +87,7 @@ pub struct Machine {
     departures: Departures,
     marks: Marks,
     #[cfg(feature = "faults")]
-    faults: proto::faults::Faults,
+    faults: proto_ledger::faults::Faults,
 }
 
 impl Machine {
@@ -137,9 +137,9 @@ impl Machine {
     /// Changes the control plane of a state that no cluster has yet.
     pub(crate) fn change_offline(
         &mut self,
-        change: &proto::control::Change,
+        change: &proto_ledger::control::Change,
         now_ms: u64,
-    ) -> Result<(), proto::control::Refusal> {
+    ) -> Result<(), proto_ledger::control::Refusal> {
         self.control.apply(change, now_ms).map(drop)
     }
 
@@ -201,7 +201,7 @@ impl Machine {
         let is_removal = |command| {
             matches!(
                 command,
-                &Command::Member(proto::command::Member::Remove { .. })
+                &Command::Member(proto_ledger::command::Member::Remove { .. })
             )
         };
         if batch.commands.iter().any(is_removal) {
@@ -337,16 +337,16 @@ impl Machine {
             Command::Member(member) => {
                 match self.members.apply(member, self.ledger.now_ms(), rules) {
                     Ok(None) => {
-                        if let proto::command::Member::Join {
+                        if let proto_ledger::command::Member::Join {
                             name,
-                            role: proto::command::Role::Voter,
+                            role: proto_ledger::command::Role::Voter,
                             ..
                         } = member
                         {
                             // A voter is replaced under its name and address. The name of a lease client says nothing of its machine.
                             self.departures.forget(|known| known.name == *name);
                         }
-                        if let proto::command::Member::CancelRemoval { nodes } = member {
+                        if let proto_ledger::command::Member::CancelRemoval { nodes } = member {
                             self.departures.cancel(nodes);
                         }
                         Reply::Done
@@ -547,7 +547,7 @@ impl Machine {
 
     /// Plants faults, for the simulation.
     #[cfg(feature = "faults")]
-    pub fn with_faults(mut self, faults: proto::faults::Faults) -> Self {
+    pub fn with_faults(mut self, faults: proto_ledger::faults::Faults) -> Self {
         self.ledger = self.ledger.with_faults(faults);
         self.marks.faults = faults;
         (self.approvals.faults, self.vault.faults, self.faults) = (faults, faults, faults);

@@ -13,7 +13,7 @@
 //! before that, the node stays `leaving` until they return, or until the removal is cancelled.
 
 use crate::wire::{MemberStatus, Status};
-use proto::command::{MemberRefusal, NodeId, Role};
+use proto_ledger::command::{MemberRefusal, NodeId, Role};
 use raft::eraftpb::{
     ConfChangeSingle, ConfChangeTransition, ConfChangeType, ConfChangeV2, ConfState,
 };

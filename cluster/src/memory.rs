@@ -8,7 +8,7 @@ use crate::{
     transport::Watcher,
     wire::{LogPosition, Push, Request, Response},
 };
-use proto::{
+use proto_ledger::{
     command::{NodeId, RULES_VERSION, Role},
     limit::{
         HashKey, Window,
@@ -92,7 +92,7 @@ pub fn open(bounds: Bounds, clock: Clock) -> io::Result<(Handle, InMemoryLedger)
     let (driver, mut requests) = mpsc::channel(REQUESTS_MAX);
     let handle = Handle::new(memory.shared.clone(), driver);
     let ledger = memory.clone();
-    platform::thread::spawn("memory", async move || {
+    cluster_platform::thread::spawn("memory", async move || {
         while let Some(request) = requests.recv().await {
             ledger.handle(request);
         }

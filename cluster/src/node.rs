@@ -14,7 +14,7 @@ use crate::{
     transport::{self, Transport},
     upkeep,
 };
-use proto::{
+use proto_ledger::{
     command::{RULES_VERSION, Role},
     limit::HashKey,
 };
@@ -63,7 +63,7 @@ pub fn open(settings: Settings) -> Result<Handle, OpenError> {
             }
         }
     };
-    platform::thread::spawn("cluster", run)
+    cluster_platform::thread::spawn("cluster", run)
         .map_err(|error| OpenError::Unusable(format!("cannot start a thread: {error}")))?;
     starts
         .recv()

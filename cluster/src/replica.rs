@@ -41,8 +41,8 @@ use images::Images;
 use lowered::LoweredLimits;
 use proposals::{ProposalQueue, Requester};
 #[cfg(feature = "faults")]
-use proto::faults::Fault;
-use proto::{
+use proto_ledger::faults::Fault;
+use proto_ledger::{
     command::{Batch, Command, NodeId, Reply},
     time::Now,
 };

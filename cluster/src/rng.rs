@@ -10,7 +10,7 @@ impl Rng {
     }
 
     pub fn next_u64(&mut self) -> u64 {
-        proto::rng::next(&mut self.0)
+        proto_ledger::rng::next(&mut self.0)
     }
 
     /// Uniform in `0..end`; 0 if `end` is 0.

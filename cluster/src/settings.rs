@@ -1,6 +1,6 @@
 //! What a node is opened with.
 
-use proto::{
+use proto_ledger::{
     command::Role,
     limit::{HashKey, ledger::Bounds},
     time::Now,

@@ -30,8 +30,8 @@ use crate::{
     upkeep,
     wire::Operate,
 };
-use platform::atomic_file;
-use proto::{
+use cluster_platform::atomic_file;
+use proto_ledger::{
     command::{NodeId, Role},
     limit::ledger::Bounds,
     time::Now,
@@ -270,7 +270,7 @@ pub fn restore_with(
     name: &str,
     address: Option<&str>,
     bounds: Bounds,
-    change: Option<&proto::control::Change>,
+    change: Option<&proto_ledger::control::Change>,
     now: Now,
 ) -> Result<Identity, SetupError> {
     let backup = Backup::open(file)?;
@@ -329,7 +329,7 @@ pub fn restore_from(
     name: &str,
     address: Option<&str>,
     bounds: Bounds,
-    change: Option<&proto::control::Change>,
+    change: Option<&proto_ledger::control::Change>,
     now: Now,
 ) -> Result<(Identity, Vec<Vec<u8>>), SetupError> {
     let file = backup.origin.as_path();
@@ -375,7 +375,7 @@ fn write_first_state(
     data: &DataDir,
     mut machine: Machine,
     secret: Option<[u8; 16]>,
-    change: Option<&proto::control::Change>,
+    change: Option<&proto_ledger::control::Change>,
     now: Now,
 ) -> Result<(), SetupError> {
     let first = data.path(FIRST_STATE);
@@ -394,7 +394,7 @@ fn write_first_state(
 pub fn recover(
     data_dir: &Path,
     bounds: Bounds,
-    change: Option<&proto::control::Change>,
+    change: Option<&proto_ledger::control::Change>,
     now: Now,
 ) -> Result<Identity, SetupError> {
     let data = DataDir::open(data_dir)?;

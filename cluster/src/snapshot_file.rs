@@ -18,8 +18,8 @@ use crate::{
     machine::{Image, Loader, Machine, MachineError, Manifest},
 };
 use aws_lc_rs::digest::{self, Context, SHA256};
-use platform::atomic_file::AtomicFile;
-use proto::limit::ledger::Bounds;
+use cluster_platform::atomic_file::AtomicFile;
+use proto_ledger::limit::ledger::Bounds;
 use serde::{Deserialize, Serialize};
 use std::{
     fs::{self, File},

@@ -20,7 +20,7 @@ pub(crate) use config::{ANY_CA, Alpn, client_config, is_pinned, join_config, ser
 pub use pem::cert_pem;
 
 use aws_lc_rs::digest::{SHA256, digest};
-use proto::command::{NodeId, Role};
+use proto_ledger::command::{NodeId, Role};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer, pem::PemObject};
 use std::fmt;
 

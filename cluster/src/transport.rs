@@ -43,9 +43,9 @@ use crate::{
     tls::Credentials,
     wire::{Extra, Push, Request, Response},
 };
+use cluster_platform::clock;
 use link::Link;
-use platform::clock;
-use proto::command::{NodeId, Role};
+use proto_ledger::command::{NodeId, Role};
 use queue::Queue;
 use raft::eraftpb::Message;
 use serve::ResponseRoute;

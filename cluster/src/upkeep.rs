@@ -8,8 +8,8 @@ use crate::{
     join::Candidate,
     wire::{MemberStatus, Operate, Status},
 };
-use platform::clock;
-use proto::command::{NodeId, Role};
+use cluster_platform::clock;
+use proto_ledger::command::{NodeId, Role};
 use std::{collections::BTreeMap, time::Duration};
 use tokio::time::{Instant, sleep};
 

@@ -4,10 +4,10 @@
 //! voter identifies the node by its certificate and refuses requests under another node's session. Responses arrive in
 //! any order, matched by id. Pushes may be lost.
 
-pub use proto::limit::ledger::{
+pub use proto_ledger::limit::ledger::{
     ALLOWANCES_MAX, Conflict, Counters, Holding, Loss, REPORTS_MAX, ROWS_MAX, Row, UsedUp,
 };
-use proto::{
+use proto_ledger::{
     approval::{self, Approval},
     command::{MemberRefusal, NodeId, Role},
     control::{self, Page, Position},
@@ -25,7 +25,7 @@ use proto::{
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
-pub use proto::limit::lease::LogPosition;
+pub use proto_ledger::limit::lease::LogPosition;
 
 pub const RETURNS_MAX: usize = 512;
 /// The rules of 0.5.0. A leader refuses a node that knows only earlier ones, and a node serves only
@@ -35,7 +35,7 @@ pub const RULES_MIN: u32 = 10;
 /// The rules that a node must know to serve in a cluster that applies these. A node of rules 10
 /// can take a rolling limit for a fixed one.
 pub fn rules_required(applied: u32) -> u32 {
-    applied.clamp(RULES_MIN, proto::limit::ledger::CHECKED_RULES)
+    applied.clamp(RULES_MIN, proto_ledger::limit::ledger::CHECKED_RULES)
 }
 /// The version of the rules since which there are approvals, the vault and the history of policies.
 pub const CONSOLE_RULES: u32 = 5;

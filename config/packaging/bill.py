@@ -9,7 +9,7 @@ from typing import Any
 from .common import DOCUMENTS, NAME, ROOT, Release, Target, run
 
 BILL = f"{DOCUMENTS}/sbom.cdx.json"
-TRAINING_CREDITS = ROOT / "daemon/core/src/servers/catalog/class/training/CREDITS.txt"
+TRAINING_CREDITS = ROOT / "proto/src/tool_risk/training/CREDITS.txt"
 LICENCE_FILE = re.compile(r"(un)?licen[cs]e|copying|notice", re.IGNORECASE)
 
 

@@ -1,21 +1,11 @@
-//! The Tollgate daemon: its command line, configuration, admin API and dashboard, above the data plane in `daemon/core/`.
+//! The `tollgate` program: its commands, and the gateway that they start.
 //!
-//! Reading order: `main` → `cli/serve` → [`server`] (composition root) → [`gateway`] (a request's way, one folder a
-//! stage) → [`upstream`].
+//! [`cli`] has a file for each command, with its flags and its texts. Most commands only ask a
+//! running gateway through `daemon_api`, or hand their work to `daemon_laptop`.
+//!
+//! [`server`] is the composition root. It opens the cluster and the audit trail, and joins the data
+//! plane of `daemon_core`, the admin API of `daemon_admin` and the pages of `daemon_console`. Begin
+//! with `cli/serve.rs`, and go on with `server.rs`.
 
-#[macro_use]
-mod terminal;
-mod yaml_edit;
-
-pub mod admin;
 pub mod cli;
-mod client_files;
-pub mod config;
-pub mod console;
-pub mod control;
-pub mod figures;
-pub mod policy_form;
-mod protect;
 pub mod server;
-
-pub use data_plane::*;

@@ -6,7 +6,7 @@ use std::process::ExitCode;
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
-    match daemon::cli::run_as(commit::version!()) {
+    match daemon::cli::run_as(daemon_commit::version!()) {
         Ok(code) => code,
         Err(error) => {
             eprintln!(

@@ -18,32 +18,31 @@ pub(crate) mod withdrawals;
 pub(crate) use signals::MainThread;
 pub use signals::Signal;
 
-use crate::{
-    audit::Audit,
-    clock,
-    config::{Loaded, watch::Seen},
-    console::{Console, Showcase, Site},
-    control::{self, ViewManager},
-    downstream::{Connections, Listening},
-    freshness::{Freshness, WhenSilent},
-    gateway::SharedState,
-    identity::Identities,
-    limiter::Limiter,
-    metrics::Metrics,
-    own_tokens::OwnTokens,
-    peers::Peers,
-    seal::Sealer,
-    settings::Settings,
-    spans::Spans,
-    spawner::Spawner,
-    sys,
-    tls::{self, ListenerTls},
-    upstream::stdio,
-};
 use anyhow::Context;
 use cluster::handle::{Failure, Handle};
-use platform::thread::Thread;
-use proto::command::Role;
+use cluster_platform::thread::Thread;
+use daemon_admin::control::{self, ViewManager};
+use daemon_base::{
+    audit::Audit,
+    clock,
+    freshness::{Freshness, WhenSilent},
+    metrics::Metrics,
+    net::tls::{self, ListenerTls},
+    seal::Sealer,
+    settings::Settings,
+    sys,
+};
+use daemon_config::{Loaded, watch::Seen};
+use daemon_console::{Console, Showcase, Site};
+use daemon_core::{
+    auth::{identity::Identities, own_tokens::OwnTokens},
+    front::downstream::{Connections, Listening},
+    gateway::SharedState,
+    servers::{spawner::Spawner, upstream::stdio},
+    spans::Spans,
+    state::{limiter::Limiter, peers::Peers},
+};
+use proto_ledger::command::Role;
 use signals::Signals;
 use std::{
     net::{SocketAddr, TcpListener},

@@ -86,6 +86,30 @@ fn files_ending(end: &str) -> Vec<String> {
         .collect()
 }
 
+/// The sources of the crates that make the `tollgate` program, without the rules and the cluster.
+const DAEMON: [&str; 8] = [
+    "daemon/src",
+    "daemon/admin/src",
+    "daemon/api/src",
+    "daemon/base/src",
+    "daemon/config/src",
+    "daemon/console/src",
+    "daemon/core/src",
+    "daemon/laptop/src",
+];
+const RULES: [&str; 2] = ["proto/src", "proto/ledger/src"];
+
+/// The Rust files below these folders. A check that finds none in a folder would pass unrun.
+fn sources_in(folders: &[&str]) -> Vec<String> {
+    let of_folder = |folder: &&str| {
+        let mut found = files(folder);
+        found.retain(|path| path.ends_with(".rs"));
+        assert!(!found.is_empty(), "{folder} has no sources");
+        found
+    };
+    folders.iter().flat_map(of_folder).collect()
+}
+
 /// The text of a file of the workspace.
 fn read(path: &str) -> String {
     fs::read_to_string(root().join(path)).unwrap_or_else(|e| panic!("{path}: {e}"))

@@ -25,7 +25,7 @@ pub struct Cli {
 pub enum Command {
     Run(Box<run::Args>),
     Limits(Box<limits::Args>),
-    Upstream(test_server::cli::Args),
+    Upstream(loadtest_server::cli::Args),
     Report(report::Args),
     Compare(compare::Args),
 }

@@ -5,11 +5,13 @@ use loadtest::{
     cli::{Cli, Command},
     compare, limits, report, run,
 };
+use loadtest_server::cli;
 use std::process::ExitCode;
-use test_server::cli;
 
 fn main() -> ExitCode {
-    let matches = Cli::command().version(commit::version!()).get_matches();
+    let matches = Cli::command()
+        .version(daemon_commit::version!())
+        .get_matches();
     let cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
     let result = match cli.command {
         Command::Run(args) => run::run(&args),

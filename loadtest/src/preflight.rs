@@ -12,10 +12,10 @@ use crate::{
 };
 use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, Method};
+use loadtest_server::{Rng, unix_ms};
 use serde_json::Value;
 use std::{sync::Arc, time::Duration};
 use strsim::levenshtein as distance;
-use test_server::{Rng, unix_ms};
 
 /// Most pages of a tool list that are read.
 pub const PAGES_MAX: usize = 100;
@@ -131,7 +131,7 @@ async fn detect_protocol(plan: &Plan) -> Result<Protocol, String> {
         return Ok(Protocol::Modern);
     }
     check_token(&probe, 0, status)?;
-    Ok(Protocol::Legacy(test_server::LEGACY[0].into()))
+    Ok(Protocol::Legacy(loadtest_server::LEGACY[0].into()))
 }
 
 /// A rejected token is an error; the caller decides about everything else.

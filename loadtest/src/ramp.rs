@@ -192,7 +192,7 @@ mod tests {
 
     #[test]
     fn an_objective_is_missed_by_any_of_its_terms() {
-        let mut hdr = test_server::histogram::recorder();
+        let mut hdr = loadtest_server::histogram::recorder();
         for ms in 1..=100_u64 {
             hdr.record(ms * 1_000_000).unwrap();
         }

@@ -17,7 +17,7 @@ mod limits;
 
 pub use self::config::{Config, MixEntry, Mode, Step, Tls};
 pub use self::limits::{LimitKey, LimitWindow, Limits, Verdict};
-pub use test_server::histogram::Histogram;
+pub use loadtest_server::histogram::Histogram;
 
 /// The version of [`Document`] that this program writes and reads.
 pub const FORMAT: u32 = 1;

@@ -14,6 +14,7 @@ use crate::{
     ramp, report,
     result::{Class, Config, Document, FORMAT, Mode, Ramp, Round, Step, Target},
 };
+use loadtest_server::unix_ms;
 use std::{
     path::Path,
     process::ExitCode,
@@ -21,7 +22,6 @@ use std::{
     thread,
     time::{Duration, Instant},
 };
-use test_server::unix_ms;
 use tokio::sync::watch;
 
 /// Requests of an open loop that may be in progress over HTTP/2, without `--in-flight`.

@@ -22,8 +22,8 @@ pub mod trail;
 pub mod troubles;
 pub mod usage;
 
-use crate::command::Role;
 use people::AdminRole;
+use proto_ledger::command::Role;
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use std::collections::BTreeMap;

@@ -7,11 +7,13 @@ mod items;
 pub use items::named_pages;
 
 use crate::{
-    id::RequestId,
-    limit::{self, Charge},
     mcp::{self, Era, META_CAPABILITIES, Method, Named, Violation},
     policy::{ArgumentTypes, Denial, Keys, Policy, Target, TargetKind, ToolCall, Usage, Verdict},
     scan::{self, Envelope, Kind, Refusal, Value, splice},
+};
+use proto_ledger::{
+    id::RequestId,
+    limit::{self, Charge},
 };
 use std::borrow::Cow;
 

@@ -4,7 +4,8 @@
 //! start again, so a late answer would be taken for that to another question. Ids therefore carry the [`Generation`] of the
 //! session that chose them, and what comes back with another one is not passed on.
 
-use crate::{digest::Digest, scan::Object, tagged_id};
+use crate::{scan::Object, tagged_id};
+use proto_ledger::digest::Digest;
 
 /// Begins the ids of events on a session's own stream. That stream outlasts a lost session, and the stream of a call does not.
 pub const OWN_STREAM: &str = "own~";

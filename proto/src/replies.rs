@@ -47,7 +47,6 @@ pub use screen::withheld;
 
 use crate::{
     generation::Generation,
-    limit::Outcome,
     mask::{Credentials, DataKind, Quoting},
     mcp::{Era, merged::Naming},
     policy::Policy,
@@ -59,6 +58,7 @@ use crate::{
 };
 use bytes::Bytes;
 use json::JsonReader;
+use proto_ledger::limit::Outcome;
 
 /// Why a reply is refused whose server has answered once too often: it may be for another grant.
 pub const ANOTHER: &str = "it answers another request";

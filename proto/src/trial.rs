@@ -10,7 +10,6 @@ use crate::{
     decide::{Decision, Objections, Request, decide},
     held::audited_arguments,
     identity::Claims,
-    limit::Scale,
     mask::MaskSide,
     mcp::{self, Era},
     policy::{
@@ -22,6 +21,7 @@ use crate::{
     scan::{self, Body, Bounds, Envelope, Object},
 };
 use facts::GivenFacts;
+use proto_ledger::limit::Scale;
 
 /// A call to try, with what the gateway would know of its caller.
 #[derive(Clone, Copy, Debug)]

@@ -5,7 +5,7 @@ use cluster::{
     join::{JoinRequest, Token},
     setup,
 };
-use proto::command::{NodeId, Role};
+use proto_ledger::command::{NodeId, Role};
 use std::{
     io::{BufRead, BufReader, Read, Write},
     net::{SocketAddr, UdpSocket},
@@ -36,7 +36,7 @@ struct Voter {
 }
 
 fn clock() -> handle::Clock {
-    Arc::new(daemon::clock::now)
+    Arc::new(daemon_base::clock::now)
 }
 
 impl Fleet {
@@ -58,9 +58,8 @@ impl Fleet {
             let address = voter.listen.to_string();
             let name = format!("v{index}");
             let identity = match fleet.voters.first() {
-                None => {
-                    setup::init(&voter.dir, &name, &address, daemon::clock::now()).expect("init")
-                }
+                None => setup::init(&voter.dir, &name, &address, daemon_base::clock::now())
+                    .expect("init"),
                 Some(_) => {
                     let wish = JoinRequest {
                         name,

@@ -8,7 +8,7 @@ mod ours;
 mod redis;
 
 use fleet::Fleet;
-use proto::{
+use proto_ledger::{
     command::Role,
     limit::{CounterKey, Identity, Window, lease::LeaseRequest, ledger::Definition},
 };

@@ -2,8 +2,9 @@
 
 use crate::{Effort, fleet::Fleet, quantiles};
 use cluster::handle::Handle;
-use daemon::{clock, limiter::Limiter};
-use proto::{
+use daemon_base::clock;
+use daemon_core::state::limiter::Limiter;
+use proto_ledger::{
     command::Role,
     limit::{
         Charge, CounterKey, Identity, Kind, Limit, OnUnreachable, Outcome, RefundOn, Scale, Scope,

@@ -7,7 +7,7 @@ use cluster::{
     replica::{Replica, ReplicaSettings, initial_state},
     wire::{Request, Response},
 };
-use proto::{
+use proto_ledger::{
     command::{Batch, Command, Member, NodeId, RULES_VERSION, Role},
     limit::ledger::{Definition, NodeSession},
     time::Now,

@@ -8,7 +8,7 @@ mod cores;
 mod state;
 
 use cores::Cores;
-use proto::{
+use proto_ledger::{
     command::{Batch, Command, NodeId, RULES_VERSION},
     limit::{
         CounterKey, Identity, Window,

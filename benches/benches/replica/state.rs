@@ -5,8 +5,10 @@ use cluster::{
     machine::Machine,
     snapshot_file::{self, SnapshotInfo},
 };
-use proto::command::{COMMANDS_MAX, Command, RULES_VERSION};
-use proto::limit::ledger::{Counters, NodeSession};
+use proto_ledger::{
+    command::{COMMANDS_MAX, Command, RULES_VERSION},
+    limit::ledger::{Counters, NodeSession},
+};
 use std::time::Instant;
 
 /// A machine in which the first session has the limit.
@@ -30,7 +32,10 @@ pub fn machine() -> Machine {
     let replies = machine.apply(index, &batch(commands));
     let replies = replies.expect("the machine takes a session and a limit");
     assert!(
-        matches!(replies[0], proto::command::Reply::Session(NodeSession(1))),
+        matches!(
+            replies[0],
+            proto_ledger::command::Reply::Session(NodeSession(1))
+        ),
         "{replies:?}"
     );
     machine

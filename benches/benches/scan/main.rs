@@ -6,16 +6,16 @@ mod pieces;
 mod readers;
 mod table;
 
+use benches::{
+    bodies::{alike, bounds, names, sample},
+    wrong::wrong,
+};
 use criterion::{
     BenchmarkId, Criterion, SamplingMode, Throughput, criterion_group, criterion_main,
 };
 use proto::scan::{Body, Bounds, Sender, Value, jsonrpc::read};
 use readers::READERS;
 use std::{hint::black_box, time::Duration};
-use tollgate_benches::{
-    bodies::{alike, bounds, names, sample},
-    wrong::wrong,
-};
 
 /// Not the seed of `benches/instructions`.
 const SEED: u64 = 0x7011;

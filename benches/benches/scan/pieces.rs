@@ -1,12 +1,12 @@
 //! Replies read in pieces as they pass, beside the same bytes read whole: turns, of which each one's fastest counts.
 
 use super::SEED;
+use benches::bodies::{bounds, reply, reply_shapes};
 use proto::scan::{Sender, read, reply::Reply};
 use std::{
     hint::black_box,
     time::{Duration, Instant},
 };
-use tollgate_benches::bodies::{bounds, reply, reply_shapes};
 
 /// Bytes of a reply, and of a piece: what one read of a socket brings.
 const REPLY: usize = 64 << 10;

@@ -2,8 +2,8 @@
 //! counts, so that what else the machine does meets none of them more than the others.
 
 use super::{SEED, readers::READERS};
+use benches::bodies::{Sample, bounds, names, sample};
 use std::time::{Duration, Instant};
-use tollgate_benches::bodies::{Sample, bounds, names, sample};
 
 /// Turns of each reader on each body, and how long one is at least.
 const TURNS: usize = 25;

@@ -1,7 +1,7 @@
 //! Requests without a response.
 
 use crate::wire::Request;
-use proto::{command::NodeId, time::Now};
+use proto_ledger::{command::NodeId, time::Now};
 
 #[derive(Debug)]
 pub(super) struct PendingRequest {

@@ -1,6 +1,6 @@
 use super::*;
 use crate::wire::{LogPosition, Operate};
-use proto::{
+use proto_ledger::{
     command::Role,
     limit::{
         CounterKey,
@@ -429,8 +429,8 @@ fn the_round_trip_is_that_of_requests_that_were_sent_once() {
 }
 
 fn lease() -> Request {
-    let request = proto::limit::lease::LeaseRequest {
-        identity: proto::limit::Identity(1),
+    let request = proto_ledger::limit::lease::LeaseRequest {
+        identity: proto_ledger::limit::Identity(1),
         key: CounterKey(1),
         window_hint: 0,
         want: 1,

@@ -2,7 +2,7 @@
 
 use super::pending::PendingRequest;
 use crate::wire::Request;
-use proto::{command::NodeId, limit::lease::RoundTrip, time::Now};
+use proto_ledger::{command::NodeId, limit::lease::RoundTrip, time::Now};
 
 /// Commits are slow if they take this much longer than the way to the leader …
 const SLOW_NS: u64 = 250_000_000;

@@ -7,7 +7,7 @@ use crate::wire::{Counters, Holding, LogPosition, MemberAddress, Operate, Row, U
 use ::raft::eraftpb::{
     ConfChangeSingle, ConfChangeType, ConfChangeV2, Entry, EntryType, MessageType,
 };
-use proto::{
+use proto_ledger::{
     approval::{self, Answer, ApprovalId, Approvals, Fingerprint, Question},
     command::{Command, Member, MemberRefusal, NodeId, Role},
     control::{Change, Kind, Page, Position, Resource},
@@ -647,8 +647,8 @@ fn exchanges_of_rules_7() -> Vec<(Request, Response)> {
     ]
 }
 
-fn refunds() -> Vec<proto::limit::ledger::Refund> {
-    vec![proto::limit::ledger::Refund {
+fn refunds() -> Vec<proto_ledger::limit::ledger::Refund> {
+    vec![proto_ledger::limit::ledger::Refund {
         balance: lease_batch().balances[0],
         charged_ms: AT.now_ms,
     }]
@@ -728,7 +728,7 @@ fn records_of_rules_8() -> Vec<Record> {
 fn records_of_rules_11() -> Vec<Record> {
     let mut ledger = Ledger::load(Bounds::default(), records_of_rules_8()).expect("a state");
     let window = Window::Rolling(60_000);
-    let next = proto::limit::ledger::LimitWindow {
+    let next = proto_ledger::limit::ledger::LimitWindow {
         identity: IDENTITY,
         window: window.id(AT.now_ms) + 1,
     };

@@ -285,13 +285,13 @@ fn another_version_and_leftovers_are_refused() {
 
 #[test]
 fn too_many_in_one_request_are_refused() {
-    let back = proto::limit::lease::LeaseReturn {
-        key: proto::limit::CounterKey(1),
+    let back = proto_ledger::limit::lease::LeaseReturn {
+        key: proto_ledger::limit::CounterKey(1),
         window: 2,
         returned_total: 3,
     };
     let request = |count| Request::Return {
-        session: proto::limit::ledger::NodeSession(1),
+        session: proto_ledger::limit::ledger::NodeSession(1),
         returns: vec![back; count],
         close_session: false,
     };

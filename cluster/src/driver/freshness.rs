@@ -6,7 +6,7 @@ use crate::{
     machine::Machine,
     wire::{Request, Response},
 };
-use proto::{control::Control, time::Now};
+use proto_ledger::{control::Control, time::Now};
 use std::{sync::Arc, time::Duration};
 
 /// How long one of the node's own requests is repeated.

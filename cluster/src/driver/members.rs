@@ -10,7 +10,7 @@ use crate::{
     transport::{Members, Peer, Transport},
     wire::{MemberStatus, Operate, Request, Response},
 };
-use proto::{
+use proto_ledger::{
     command::{NodeId, Role},
     time::Now,
 };
@@ -331,7 +331,7 @@ impl Driver {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use proto::{
+    use proto_ledger::{
         command::{Batch, Command, Member, RULES_VERSION},
         limit::ledger::Bounds,
     };

@@ -1,6 +1,6 @@
 //! Tells operators that the ledger refuses this node.
 
-use proto::{limit::ledger::Refusal, time::Now};
+use proto_ledger::{limit::ledger::Refusal, time::Now};
 
 /// Pause before the same error is logged again.
 const REPEAT_NS: u64 = 60_000_000_000;

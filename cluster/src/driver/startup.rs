@@ -6,7 +6,7 @@ use crate::{
     handle::Awaited,
     wire::{RULES_MIN, Request, Response, Status},
 };
-use proto::{
+use proto_ledger::{
     command::{NodeId, RULES_VERSION, Role},
     time::Now,
 };

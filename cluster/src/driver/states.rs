@@ -5,8 +5,8 @@ use crate::{
     snapshot_file,
     transport::SnapshotFile,
 };
-use platform::{atomic_file, simulated::ClockBrake};
-use proto::limit::ledger::Bounds;
+use cluster_platform::{atomic_file, simulated::ClockBrake};
+use proto_ledger::limit::ledger::Bounds;
 use raft::eraftpb::Message;
 use std::{
     fs, io,

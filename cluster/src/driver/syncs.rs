@@ -49,7 +49,7 @@ impl Syncs {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use platform::clock;
+    use cluster_platform::clock;
 
     #[test]
     fn a_disk_is_slow_from_its_second_slow_sync_or_while_one_hangs() {

@@ -6,7 +6,7 @@ use crate::{
     replica::{Effects, Replica},
     transport::SnapshotFile,
 };
-use proto::{command::NodeId, time::Now};
+use proto_ledger::{command::NodeId, time::Now};
 use raft::eraftpb::Message;
 use std::{collections::BTreeMap, path::PathBuf};
 

@@ -2,7 +2,7 @@
 
 use super::syncs::Syncs;
 use crate::{lock::lock, log::Log, replica::Persist, settings::SyncObserver};
-use platform::{
+use cluster_platform::{
     clock,
     simulated::{self, ClockBrake},
 };

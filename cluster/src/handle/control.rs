@@ -2,7 +2,7 @@
 
 use super::{BEHIND_PAUSE, DriverRequest, Handle};
 use crate::lock::lock;
-use proto::control::Control;
+use proto_ledger::control::Control;
 use std::{sync::Arc, time::Duration};
 use tokio::time::{sleep, timeout};
 

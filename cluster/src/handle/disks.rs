@@ -5,7 +5,7 @@ use crate::{
     error::Error,
     wire::{Request, Response},
 };
-use proto::command::NodeId;
+use proto_ledger::command::NodeId;
 use std::time::Duration;
 
 impl Handle {

@@ -5,7 +5,7 @@ use crate::{
     error::Error,
     wire::{LogPosition, Request, Response},
 };
-use proto::limit::{
+use proto_ledger::limit::{
     lease::Message,
     ledger::{LeaseBatch, LeaseBatchReply, LimitWindow, NodeSession},
 };

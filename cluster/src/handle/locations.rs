@@ -6,7 +6,7 @@ use crate::{
     transport::Relay,
     wire::{Request, Response},
 };
-use proto::location::{Locate, LocationKey};
+use proto_ledger::location::{Locate, LocationKey};
 use std::sync::Arc;
 
 impl Handle {

@@ -5,7 +5,7 @@ use crate::{
     replica::{Figures, Stop},
     wire::{LogPosition, Response},
 };
-use proto::{
+use proto_ledger::{
     command::{NodeId, Role},
     limit::{
         lease::RoundTrip,

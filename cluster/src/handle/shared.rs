@@ -7,7 +7,7 @@ use crate::{
     transport::Watcher,
     wire::{LogPosition, Push, Request, Response},
 };
-use proto::{
+use proto_ledger::{
     command::{NodeId, Role},
     control::Control,
     limit::{
@@ -50,7 +50,7 @@ pub(crate) enum DriverRequest {
     },
     /// Read a limit's `max` in the same way.
     Max {
-        identity: proto::limit::Identity,
+        identity: proto_ledger::limit::Identity,
         reply: oneshot::Sender<Option<u64>>,
     },
     /// Write the machine's state to a file.

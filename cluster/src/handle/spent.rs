@@ -6,7 +6,7 @@ use crate::{
     error::Error,
     wire::{Loss, Operate, Request, Response, UsedUp},
 };
-use proto::limit::{CounterKey, Identity};
+use proto_ledger::limit::{CounterKey, Identity};
 
 impl Handle {
     /// The windows that count as used up, because what was charged in them is not known.

@@ -5,7 +5,7 @@ use crate::{
     error::Error,
     wire::{Departure, Request, Response},
 };
-use proto::{
+use proto_ledger::{
     approval::{self, Approval},
     control::Resource,
     marks, vault,

@@ -1,7 +1,7 @@
 //! Estimates the ledger's time without a request.
 
 use crate::wire::LogPosition;
-use proto::time::Now;
+use proto_ledger::time::Now;
 
 /// If the estimate exceeds a response by more than this, the replicated clock was set back.
 const BACK_NS: i128 = 30_000_000_000;

@@ -12,8 +12,8 @@ use crate::{
     },
 };
 use bytes::BytesMut;
-use platform::clock;
-use proto::{command::MemberRefusal, limit::HashKey};
+use cluster_platform::clock;
+use proto_ledger::{command::MemberRefusal, limit::HashKey};
 use quinn::{ConnectionError, Endpoint, TransportErrorCode};
 use rcgen::{KeyPair, PKCS_ECDSA_P256_SHA256, PublicKeyData};
 use rustls::{

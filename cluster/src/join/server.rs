@@ -13,8 +13,8 @@ use crate::{
     transport::{Close, Reader, Transport, close, read_class},
 };
 use bytes::BytesMut;
-use platform::clock;
-use proto::command::{MemberRefusal, NodeId, Role};
+use cluster_platform::clock;
+use proto_ledger::command::{MemberRefusal, NodeId, Role};
 use quinn::{Connection, ConnectionError, StoppedError};
 use std::{
     sync::{Arc, Mutex},

@@ -109,7 +109,7 @@ async fn join_through(node: &Node, token: &Token) -> Option<Joined> {
 
 #[test]
 fn a_voter_in_the_middle_learns_no_token_and_cannot_relay_it() {
-    support::simulation::block_on(async {
+    daemon_tests_support::simulation::block_on(async {
         let authority = Arc::new(Authority::new(7, MADE_MS).unwrap());
         let token = Token::new(authority.cert());
         let voter = start_voter(&authority, &token);
@@ -128,7 +128,7 @@ fn a_voter_in_the_middle_learns_no_token_and_cannot_relay_it() {
 
 #[test]
 fn a_voter_that_does_not_know_the_token_cannot_admit() {
-    support::simulation::block_on(async {
+    daemon_tests_support::simulation::block_on(async {
         let authority = Arc::new(Authority::new(7, MADE_MS).unwrap());
         let (token, other) = (Token::new(authority.cert()), Token::new(authority.cert()));
         for (known, joins) in [(token.hash(), true), (other.hash(), false)] {
@@ -208,7 +208,7 @@ fn earlier_versions_read_a_redirect_as_an_address() {
 
 #[test]
 fn a_lease_client_cannot_pose_as_a_voter() {
-    support::simulation::block_on(async {
+    daemon_tests_support::simulation::block_on(async {
         let authority = Arc::new(Authority::new(7, MADE_MS).unwrap());
         let token = Token::new(authority.cert());
         let client = start(&authority, 2, Role::Client);
@@ -221,7 +221,7 @@ fn a_lease_client_cannot_pose_as_a_voter() {
 
 #[test]
 fn a_voter_of_another_release_is_named_as_such() {
-    support::simulation::block_on(async {
+    daemon_tests_support::simulation::block_on(async {
         let authority = Authority::new(7, MADE_MS).unwrap();
         let own = authority.issue(NodeId(1), Role::Voter, MADE_MS).unwrap();
         let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());

@@ -5,7 +5,7 @@ use crate::{
     tls::{ANY_CA, sha256},
 };
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
-use proto::command::Role;
+use proto_ledger::command::Role;
 use rustls::pki_types::CertificateDer;
 use std::fmt;
 

@@ -1,7 +1,7 @@
 //! Opens the log's files with the standard library, which sets close-on-exec. The engine's own implementation does not,
 //! so processes started by the gateway (servers on stdio) would inherit the ledger.
 
-use platform::sys::{self, FileExt, OpenOptionsExt};
+use cluster_platform::sys::{self, FileExt, OpenOptionsExt};
 use raft_engine::env::{FileSystem, Handle, Permission, WriteExt};
 use std::{
     fs::{self, File, OpenOptions},

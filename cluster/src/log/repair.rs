@@ -8,7 +8,7 @@ use super::{
     verify::{self, CheckedFile, Rest},
 };
 use crate::{disk, error::OpenError};
-use platform::atomic_file;
+use cluster_platform::atomic_file;
 use std::{
     fs::{self, File, OpenOptions, TryLockError},
     io::{self, Read as _},

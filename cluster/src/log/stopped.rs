@@ -8,7 +8,7 @@
 //! It says nothing about the latest run, and is never removed. The log only grows, so it stays true when the node is
 //! killed later, or is run by a version that does not know the file.
 
-use platform::atomic_file;
+use cluster_platform::atomic_file;
 use std::{
     fs::File,
     io::{self, Read as _},

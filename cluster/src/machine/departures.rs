@@ -3,7 +3,7 @@
 
 use super::fnv;
 use crate::{codec, wire::Departure};
-use proto::id::NodeId;
+use proto_ledger::id::NodeId;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -3,7 +3,7 @@
 use super::{Machine, MachineError, departures::Departures, members::Members};
 use crate::codec::{self, CodecError};
 use bytes::BytesMut;
-use proto::{
+use proto_ledger::{
     approval::{Approval, ApprovalId, Approvals, Details},
     command::RULES_VERSION,
     control::{self, Control},

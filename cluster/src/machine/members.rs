@@ -6,7 +6,7 @@ use crate::{
     membership::{Configuration, LEARNERS_MAX, VOTERS_MAX},
     wire::CONSOLE_RULES,
 };
-use proto::command::{Member, MemberRefusal, NodeId, Role};
+use proto_ledger::command::{Member, MemberRefusal, NodeId, Role};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,5 +1,5 @@
 use super::*;
-use proto::{
+use proto_ledger::{
     command::{Member, Role},
     control::{Change, Kind},
     limit::{
@@ -69,13 +69,13 @@ fn twenty_versions_of_a_policy_are_kept_from_rules_5_on_and_outlast_a_restore_un
     let mut machine = machine();
     apply(&mut machine, 1, vec![change("p", 1), change("p", 2)]);
     assert_eq!(machine.history().versions().count(), 0);
-    let ask = Command::Approval(proto::approval::Change::Ask {
-        id: proto::approval::ApprovalId::new(1),
-        fingerprint: proto::approval::Fingerprint([0; 32]),
+    let ask = Command::Approval(proto_ledger::approval::Change::Ask {
+        id: proto_ledger::approval::ApprovalId::new(1),
+        fingerprint: proto_ledger::approval::Fingerprint([0; 32]),
         question: Arc::default(),
         life_ms: 1_000,
     });
-    let store = Command::Store(proto::vault::Change {
+    let store = Command::Store(proto_ledger::vault::Change {
         key: "k".into(),
         expect: None,
         value: Some([1].into()),

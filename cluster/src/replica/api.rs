@@ -4,7 +4,7 @@ use crate::{
     machine::{self, Image, Machine},
     wire::{Extra, Push, Response},
 };
-use proto::command::NodeId;
+use proto_ledger::command::NodeId;
 use raft::eraftpb::{Entry, HardState, Message, Snapshot};
 
 /// What was found on disk at the start.
@@ -34,13 +34,13 @@ pub struct ReplicaSettings {
     pub node_commands_per_s: u32,
     /// Most requests that wait at once. Further ones get [`Response::Unknown`].
     pub requests_max: usize,
-    pub ledger: proto::limit::ledger::Bounds,
+    pub ledger: proto_ledger::limit::ledger::Bounds,
     /// The highest rules version that this node knows: [`proto::command::RULES_VERSION`], except in tests of upgrades.
     pub rules_max: u32,
     pub seed: u64,
     /// Faults planted by the simulation.
     #[cfg(feature = "faults")]
-    pub faults: proto::faults::Faults,
+    pub faults: proto_ledger::faults::Faults,
 }
 
 /// What the driver must do. It sends messages, extras, responses and pushes at once. It writes `persist` in order

@@ -6,7 +6,7 @@ use super::{
     reads::CLIENT_SILENT_NS,
 };
 use crate::wire::{LogPosition, Push, Response};
-use proto::{
+use proto_ledger::{
     command::{Batch, Command, MemberRefusal, Reply},
     time::Now,
 };
@@ -64,7 +64,7 @@ impl Replica {
                     pushes,
                 );
                 #[cfg(feature = "faults")]
-                if (self.settings.faults).has(proto::faults::Fault::LoweredMaxNotRecalled) {
+                if (self.settings.faults).has(proto_ledger::faults::Fault::LoweredMaxNotRecalled) {
                     continue;
                 }
                 self.lowered

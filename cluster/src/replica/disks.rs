@@ -9,8 +9,8 @@
 use super::{Replica, disk_health::DiskHealth};
 use crate::wire::Extra;
 #[cfg(feature = "faults")]
-use proto::faults::Fault;
-use proto::{
+use proto_ledger::faults::Fault;
+use proto_ledger::{
     command::{NodeId, Role},
     time::Now,
 };

@@ -1,6 +1,6 @@
 //! Compares the hashes that voters have of their states at the same indexes.
 
-use proto::command::NodeId;
+use proto_ledger::command::NodeId;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Most indexes that are remembered.

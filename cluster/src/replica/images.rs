@@ -5,7 +5,7 @@
 
 use super::{Replica, snapshot_of};
 use crate::machine::Manifest;
-use proto::time::Now;
+use proto_ledger::time::Now;
 use raft::{Storage, eraftpb::Snapshot};
 
 /// Least time between two images, and least growth of the log, unless `snapshot_after_bytes` is reached first.

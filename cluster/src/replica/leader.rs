@@ -16,8 +16,8 @@ use crate::{
     wire::{Operate, ROWS_MAX, Request, Response},
 };
 #[cfg(feature = "faults")]
-use proto::faults::Fault;
-use proto::{
+use proto_ledger::faults::Fault;
+use proto_ledger::{
     approval,
     command::{Batch, COMMANDS_MAX, Command, Member, MemberRefusal, NodeId, Role},
     limit::ledger::{NodeSession, Refusal},
@@ -148,7 +148,7 @@ impl Replica {
             }
             Request::Store(change) => self.enqueue(requester, one(Command::Store(change)), now),
             Request::Marks(query) => self.proposals.reads.push(read(ReadKind::Marks(query))),
-            Request::Mark(proto::marks::Change::Clear { .. }) if role != Role::Voter => {
+            Request::Mark(proto_ledger::marks::Change::Clear { .. }) if role != Role::Voter => {
                 self.respond(requester, Response::Forbidden)
             }
             Request::Mark(change) => self.enqueue(requester, one(Command::Mark(change)), now),
@@ -442,7 +442,8 @@ impl Replica {
             let mine: Vec<_> = replies.drain(..part.commands.min(replies.len())).collect();
             let is_lease = matches!(
                 mine.as_slice(),
-                [proto::command::Reply::Lease(_) | proto::command::Reply::LeaseBatch(_)]
+                [proto_ledger::command::Reply::Lease(_)
+                    | proto_ledger::command::Reply::LeaseBatch(_)]
             );
             if is_lease && let Some(requester) = part.requester.take() {
                 self.proposals.waiting = self.proposals.waiting.saturating_sub(1);

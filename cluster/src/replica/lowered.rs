@@ -4,7 +4,7 @@
 //! as long as the definitions differ, and a node's client passes it on once for each round.
 
 use crate::wire::Push;
-use proto::{
+use proto_ledger::{
     command::{Command, NodeId},
     limit::{Identity, ledger::Ledger},
 };

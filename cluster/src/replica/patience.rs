@@ -4,7 +4,7 @@
 
 use super::Replica;
 use crate::wire::Push;
-use proto::time::Now;
+use proto_ledger::time::Now;
 
 /// Well below the shortest time for which a call waits.
 const INTERVAL_NS: u64 = 50_000_000;
@@ -25,7 +25,7 @@ impl Replica {
         if self
             .settings
             .faults
-            .has(proto::faults::Fault::SilentWhileCommitting)
+            .has(proto_ledger::faults::Fault::SilentWhileCommitting)
         {
             return;
         }

@@ -5,7 +5,7 @@ use crate::{
     codec,
     wire::{Counters, LogPosition, Request, Response},
 };
-use proto::{
+use proto_ledger::{
     approval,
     command::{BATCH_BYTES_MAX, COMMANDS_MAX, Command, Member, NodeId, Reply},
     control::Position,
@@ -82,7 +82,7 @@ pub(super) struct PendingRead {
 
 #[derive(Debug)]
 pub(super) enum ReadKind {
-    Marks(proto::marks::Query),
+    Marks(proto_ledger::marks::Query),
     Fresh(Position),
     Counters(Counters),
     Status,
@@ -412,7 +412,7 @@ pub(super) fn response(replies: &[Reply], at: LogPosition) -> Response {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use proto::limit::CounterKey;
+    use proto_ledger::limit::CounterKey;
     use std::sync::Arc;
 
     fn proposal(commands: usize) -> PendingProposal {
@@ -438,8 +438,8 @@ mod tests {
     #[test]
     fn an_entry_takes_what_fits_and_a_document_stands_alone() {
         let mut queue = ProposalQueue::default();
-        let document = proto::control::Change {
-            kind: proto::control::Kind::Policy,
+        let document = proto_ledger::control::Change {
+            kind: proto_ledger::control::Kind::Policy,
             name: "p".to_owned(),
             body: Some(Arc::from(vec![0u8; 200_000])),
             expect: None,
@@ -497,7 +497,7 @@ mod tests {
     #[test]
     fn the_first_telling_reply_is_the_answer() {
         let at = LogPosition { now_ms: 1, term: 1 };
-        let refusal = proto::limit::ledger::Refusal::Undefined;
+        let refusal = proto_ledger::limit::ledger::Refusal::Undefined;
         assert_eq!(response(&[], at), Response::Done { at });
         let replies = [Reply::Done, Reply::Refused(refusal), Reply::Credited(1)];
         assert_eq!(response(&replies, at), Response::Refused(refusal));

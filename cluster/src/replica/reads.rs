@@ -8,7 +8,7 @@ use crate::{
     machine::MemberEntry,
     wire::{MemberAddress, MemberStatus, PAGE_BYTES, Response, Status},
 };
-use proto::{
+use proto_ledger::{
     command::{NodeId, Role},
     time::Now,
 };

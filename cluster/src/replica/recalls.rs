@@ -4,7 +4,7 @@
 
 use super::proposals::QueuedRequest;
 use crate::wire::{Push, Request};
-use proto::{
+use proto_ledger::{
     command::{Command, NodeId, Reply},
     limit::{
         CounterKey, Identity,

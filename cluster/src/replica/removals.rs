@@ -14,7 +14,7 @@ use crate::{
     membership::judge_removal,
     wire::{CANCEL_RULES, DETAILS_RULES, MemberStatus, Response},
 };
-use proto::{
+use proto_ledger::{
     command::{Command, Member, MemberRefusal, NodeId, Role},
     time::Now,
 };

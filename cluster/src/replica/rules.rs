@@ -6,7 +6,7 @@
 
 use super::Replica;
 use crate::wire::{RULES_MIN, Request, rules_required};
-use proto::{command::NodeId, time::Now};
+use proto_ledger::{command::NodeId, time::Now};
 
 /// An older lease client that has been silent for this long no longer holds the rules back.
 const ABSENT_NS: u64 = 60_000_000_000;

@@ -1,7 +1,7 @@
 //! The log as Raft reads it: in memory, from the last compaction on. The driver writes the copy on disk.
 
 use crate::membership::Configuration;
-use proto::command::NodeId;
+use proto_ledger::command::NodeId;
 use raft::{
     Error, GetEntriesContext, RaftState, Result, Storage, StorageError,
     eraftpb::{Entry, HardState, Snapshot},

@@ -4,7 +4,7 @@ use super::{
     Replica,
     check::{self, MessageCheck},
 };
-use proto::{command::NodeId, time::Now};
+use proto_ledger::{command::NodeId, time::Now};
 use raft::eraftpb::Message;
 
 /// Why a voter stands for election at once.

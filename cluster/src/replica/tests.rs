@@ -15,7 +15,7 @@ use crate::{
     wire::{HASH_EVERY, Operate, Push, RULES_MIN, Status},
 };
 use net::*;
-use proto::{
+use proto_ledger::{
     command::{MemberRefusal, RULES_VERSION, Role},
     control::{Change, Kind, Position},
     limit::{
@@ -259,7 +259,9 @@ fn clusters_grow_to_five_and_shrink_to_three_and_one() {
     });
     assert_eq!(
         last,
-        Some(Response::Member(proto::command::MemberRefusal::LastVoter))
+        Some(Response::Member(
+            proto_ledger::command::MemberRefusal::LastVoter
+        ))
     );
     net.session(leader, 9, 5);
 }
@@ -403,14 +405,14 @@ fn strangers_other_peoples_sessions_and_clients_that_operate_are_forbidden() {
         address: String::new(),
         role: Role::Client,
     };
-    let refused = Response::Member(proto::command::MemberRefusal::Token);
+    let refused = Response::Member(proto_ledger::command::MemberRefusal::Token);
     assert_eq!(net.operate(join), Some(refused));
 }
 
 #[test]
 fn rules_wait_for_every_voter_and_a_node_stops_at_rules_it_does_not_know() {
     let mut net = Net::grown(1, 1 << 20);
-    let refused = Response::Member(proto::command::MemberRefusal::Rules);
+    let refused = Response::Member(proto_ledger::command::MemberRefusal::Rules);
     let next = RULES_VERSION + 1;
     assert_eq!(net.operate(Operate::Rules { version: next }), Some(refused));
     let hello = Request::Hello {
@@ -513,7 +515,7 @@ fn states_are_compared_and_one_that_differs_from_the_majority_stops() {
         net.request(leader, leader, hello(nonce));
         if nonce == 10 {
             let replica = net.nodes.get_mut(&odd).unwrap().replica.as_mut().unwrap();
-            let batch = proto::command::Batch {
+            let batch = proto_ledger::command::Batch {
                 now_ms: T0 + 3_600_000_000,
                 rules_version: 1,
                 commands: Vec::new(),
@@ -733,7 +735,7 @@ fn nothing_is_stamped_between_a_set_clock_and_its_taking_effect() {
 #[cfg(feature = "faults")]
 #[test]
 fn the_planted_faults_do_what_they_are_called() {
-    use proto::faults::{Fault, Faults};
+    use proto_ledger::faults::{Fault, Faults};
     let lease = |session| Request::Lease {
         session,
         request: lease_request(1, 1, 0),

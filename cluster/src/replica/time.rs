@@ -11,8 +11,8 @@
 use super::{Replica, proposals::PendingProposal};
 use crate::clock::MARK_INTERVAL_MS;
 #[cfg(feature = "faults")]
-use proto::faults::Fault;
-use proto::time::Now;
+use proto_ledger::faults::Fault;
+use proto_ledger::time::Now;
 
 /// Least time between the last batch and such an entry, however much ends.
 const INTERVAL_MS_MIN: u64 = 1_000;

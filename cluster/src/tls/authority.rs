@@ -128,8 +128,8 @@ impl Authority {
     /// Makes a key and a certificate for the first node of a cluster.
     pub fn issue(
         &self,
-        node: proto::command::NodeId,
-        role: proto::command::Role,
+        node: proto_ledger::command::NodeId,
+        role: proto_ledger::command::Role,
         unix_ms: u64,
     ) -> Result<Credentials, TlsError> {
         let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;

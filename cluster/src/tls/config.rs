@@ -1,7 +1,7 @@
 //! TLS 1.3 configurations for QUIC: accepting connections, connecting to a voter, and joining.
 
 use super::{Credentials, PeerIdentity, TlsError, sha256};
-use proto::command::Role;
+use proto_ledger::command::Role;
 use quinn::crypto::rustls::{QuicClientConfig, QuicServerConfig};
 use rustls::{
     CertificateError, ClientConfig, DigitallySignedStruct, RootCertStore, ServerConfig,

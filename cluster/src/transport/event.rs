@@ -1,7 +1,7 @@
 //! Events of a transport.
 
 use crate::wire::{Extra, Push, Request, Response};
-use proto::command::NodeId;
+use proto_ledger::command::NodeId;
 use raft::eraftpb::Message;
 use std::path::PathBuf;
 use tokio::sync::oneshot;

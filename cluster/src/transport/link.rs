@@ -12,8 +12,8 @@ use crate::{
     rng::Rng,
     tls::PeerIdentity,
 };
-use platform::clock;
-use proto::command::{NodeId, Role};
+use cluster_platform::clock;
+use proto_ledger::command::{NodeId, Role};
 use quinn::{Connection, ConnectionError};
 use raft::eraftpb::Message;
 use std::{

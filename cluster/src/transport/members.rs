@@ -1,6 +1,6 @@
 //! The members of the cluster, and what they may do.
 
-use proto::command::{NodeId, Role};
+use proto_ledger::command::{NodeId, Role};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The members as this node knows them.

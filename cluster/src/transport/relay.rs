@@ -12,7 +12,7 @@ use crate::{
     lock::{read, write},
     tls::PeerIdentity,
 };
-use proto::command::{NodeId, Role};
+use proto_ledger::command::{NodeId, Role};
 use quinn::{ClientConfig, Connection, RecvStream, SendStream};
 use std::{
     collections::HashMap,

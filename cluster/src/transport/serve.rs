@@ -12,7 +12,7 @@ use crate::{
     codec::{self, Class, FromPeer},
     tls::{Alpn, PeerIdentity},
 };
-use proto::command::{NodeId, Role};
+use proto_ledger::command::{NodeId, Role};
 use quinn::{Connection, Incoming, RecvStream, SendStream};
 use rustls::pki_types::CertificateDer;
 use std::{

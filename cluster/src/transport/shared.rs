@@ -13,7 +13,7 @@ use crate::{
     lock::{read, write},
     tls::PeerIdentity,
 };
-use proto::command::{NodeId, Role};
+use proto_ledger::command::{NodeId, Role};
 use std::{
     collections::HashMap,
     pin::Pin,

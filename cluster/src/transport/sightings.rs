@@ -8,7 +8,7 @@
 
 use super::Shared;
 use crate::codec;
-use proto::command::NodeId;
+use proto_ledger::command::NodeId;
 use quinn::Connection;
 use std::{collections::BTreeMap, net::SocketAddr, sync::Arc};
 use tokio::sync::watch;

@@ -4,7 +4,7 @@ use super::{SnapshotFile, endpoint::preamble, streams::Reader};
 use crate::codec::{self, CHUNK_BYTES, Class, FromPeer};
 use aws_lc_rs::digest::{Context, SHA256};
 use bytes::{Bytes, BytesMut};
-use platform::sys::OpenOptionsExt;
+use cluster_platform::sys::OpenOptionsExt;
 use quinn::{SendStream, VarInt};
 use raft::eraftpb::{Message, MessageType};
 use serde::{Deserialize, Serialize};

@@ -306,8 +306,8 @@ async fn large_requests_wait_for_leave_and_small_ones_pass() {
     let all = large.acquire_many_owned(LARGE_MAX as u32).await.unwrap();
     let connection = world.connect(CLIENT, Role::Client).await;
     let (mut send, _receive) = connection.open_bi().await.unwrap();
-    let change = proto::control::Change {
-        kind: proto::control::Kind::Policy,
+    let change = proto_ledger::control::Change {
+        kind: proto_ledger::control::Kind::Policy,
         name: "large".to_owned(),
         body: Some(vec![1; 300_000].into()),
         expect: None,

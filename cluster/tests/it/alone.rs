@@ -5,7 +5,7 @@ use cluster::{
     handle::{Error, OpenError},
     wire::{Counters, Operate},
 };
-use proto::{
+use proto_ledger::{
     control::{self, Kind},
     limit::{CounterKey, ledger::Refusal},
 };

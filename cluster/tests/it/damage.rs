@@ -2,7 +2,7 @@
 
 use crate::harness::{begin, lease, open, run, settings};
 use cluster::{handle::OpenError, log::Log, wire::Operate};
-use proto::control::{Change, Kind};
+use proto_ledger::control::{Change, Kind};
 use std::{fs, os::unix::fs::FileExt as _};
 
 #[test]

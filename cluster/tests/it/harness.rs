@@ -6,8 +6,8 @@ use cluster::{
     setup,
     wire::Status,
 };
-use platform::clock;
-use proto::{
+use cluster_platform::clock;
+use proto_ledger::{
     command::{NodeId, Role},
     limit::{
         CounterKey, Identity, Window,
@@ -35,7 +35,9 @@ pub const LIMIT: Definition = Definition {
 };
 
 pub fn now() -> Now {
-    let time = support::system_time().duration_since(UNIX_EPOCH).unwrap();
+    let time = daemon_tests_support::system_time()
+        .duration_since(UNIX_EPOCH)
+        .unwrap();
     Now {
         unix_ms: time.as_millis() as u64,
         boot_ns: time.as_nanos() as u64,
@@ -87,7 +89,7 @@ pub fn back(key: u128, window: u64, returned_total: u128) -> LeaseReturn {
 
 /// Runs a test and its nodes on a simulated machine.
 pub fn run<T>(test: impl Future<Output = T>) -> T {
-    support::simulation::block_on(async {
+    daemon_tests_support::simulation::block_on(async {
         tokio::time::timeout(Duration::from_secs(120), test)
             .await
             .expect("the test takes too long")
@@ -171,7 +173,7 @@ impl Node {
 
 /// An unused address on loopback.
 fn free_address() -> SocketAddr {
-    SocketAddr::from(([127, 0, 0, 1], support::free_port()))
+    SocketAddr::from(([127, 0, 0, 1], daemon_tests_support::free_port()))
 }
 
 /// Three nodes, after all of them have become voters.

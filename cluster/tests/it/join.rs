@@ -12,7 +12,7 @@ use cluster::{
     tls::Authority,
     transport::{Event, Members, Peer, Transport, TransportBounds, TransportSettings},
 };
-use proto::{
+use proto_ledger::{
     command::{MemberRefusal, NodeId, Role},
     limit::HashKey,
 };

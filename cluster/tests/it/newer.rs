@@ -3,7 +3,7 @@
 use crate::harness::{begin, now, open, run};
 use aws_lc_rs::digest::{SHA256, digest};
 use cluster::{codec, identity, log::Log, replica::Persist, setup, snapshot_file};
-use proto::{command::RULES_VERSION, limit::ledger::Bounds};
+use proto_ledger::{command::RULES_VERSION, limit::ledger::Bounds};
 use raft::eraftpb::{Entry, HardState};
 use std::{
     fmt::Display,

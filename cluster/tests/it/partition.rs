@@ -8,8 +8,8 @@ use cluster::{
     tls::Authority,
     transport::{Event, Incoming, Members, Peer, Transport, TransportBounds, TransportSettings},
 };
-use platform::clock;
-use proto::command::{NodeId, Role};
+use cluster_platform::clock;
+use proto_ledger::command::{NodeId, Role};
 use raft::eraftpb::{Message, MessageType};
 use std::{
     net::{SocketAddr, UdpSocket},

@@ -2,8 +2,8 @@
 
 use crate::harness::{Node, lease_eventually, run, three_voters, until, voters};
 use cluster::wire::Operate;
-use platform::clock;
-use proto::{command::Role, limit::ledger::Refusal};
+use cluster_platform::clock;
+use proto_ledger::{command::Role, limit::ledger::Refusal};
 
 #[test]
 fn another_voter_leads_when_the_leader_stops_and_what_was_leased_stays_used() {

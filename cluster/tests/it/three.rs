@@ -7,8 +7,8 @@ use cluster::{
     handle::{Error, OperateResult},
     wire::{Counters, Operate, Status},
 };
-use platform::clock;
-use proto::{
+use cluster_platform::clock;
+use proto_ledger::{
     command::{NodeId, Role},
     control::{Change, Kind},
     limit::{CounterKey, ledger::Refusal},

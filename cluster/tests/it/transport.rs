@@ -8,8 +8,8 @@ use cluster::{
     },
     wire::{Extra, LogPosition, Push, Request, Response},
 };
-use platform::clock;
-use proto::{
+use cluster_platform::clock;
+use proto_ledger::{
     command::{NodeId, Role},
     control::{Kind, Page, Resource},
 };

@@ -11,7 +11,7 @@ use super::{
     plan::{Disturbance, Plan},
     scenes::{Scene, Scenes},
 };
-use proto::{
+use proto_ledger::{
     command::{Command, Member, NodeId, Reply, Role},
     limit::{
         CounterKey, Identity, Window,

@@ -9,7 +9,7 @@ use super::{
     scenes::Scene,
     world::World,
 };
-use proto::{
+use proto_ledger::{
     control::Kind,
     limit::{
         Settled,

@@ -10,7 +10,7 @@ use super::{
     world::World,
 };
 use cluster::wire::Operate;
-use proto::{command::NodeId, limit::lease::QuotaDenial};
+use proto_ledger::{command::NodeId, limit::lease::QuotaDenial};
 
 pub const FITTING_IS_ADMITTED: &str = "a call that fits is admitted";
 pub const SLOW_LEADER_IS_KEPT: &str = "a slow leader is not taken for lost";

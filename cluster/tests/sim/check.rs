@@ -8,7 +8,7 @@ use super::{
     scenes::{Scene, Scenes},
 };
 use cluster::{codec, machine::Machine, replica::Figures};
-use proto::{
+use proto_ledger::{
     command::{Batch, Command, Member, NodeId, Reply, Role},
     control::Change,
     limit::ledger::NodeSession,
@@ -125,9 +125,9 @@ impl Check {
         }
     }
 
-    pub fn plant(&mut self, faults: proto::faults::Faults) {
+    pub fn plant(&mut self, faults: proto_ledger::faults::Faults) {
         self.oracle = self.oracle.clone().with_faults(faults);
-        self.accounts.releases_early = faults.has(proto::faults::Fault::ReleasedEarly);
+        self.accounts.releases_early = faults.has(proto_ledger::faults::Fault::ReleasedEarly);
     }
 
     /// Records only the first failure.

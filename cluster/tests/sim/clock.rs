@@ -1,6 +1,6 @@
 //! The clocks of a host.
 
-use proto::time::Now;
+use proto_ledger::time::Now;
 
 pub const MS: u64 = 1_000_000;
 pub const SECOND: u64 = 1_000 * MS;

@@ -5,7 +5,7 @@ use cluster::{
     replica::{Persist, Recovered},
     rng::Rng,
 };
-use proto::limit::ledger::Bounds;
+use proto_ledger::limit::ledger::Bounds;
 use raft::eraftpb::{Entry, HardState, Snapshot};
 use std::{
     collections::{BTreeMap, VecDeque},

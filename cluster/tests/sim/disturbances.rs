@@ -10,9 +10,8 @@ use super::{
     world::{Departure, World},
 };
 use cluster::wire::{Operate, Response};
-use proto::command::RULES_VERSION;
-use proto::{
-    command::{MemberRefusal, NodeId, Role},
+use proto_ledger::{
+    command::{MemberRefusal, NodeId, RULES_VERSION, Role},
     control::{Change, Kind},
 };
 use std::sync::Arc;

@@ -2,7 +2,7 @@
 
 use super::{disk::Chunks, failing::FailingPlan, fleet::FleetPlan, net::Packet, policy::Terms};
 use cluster::machine::Manifest;
-use proto::command::NodeId;
+use proto_ledger::command::NodeId;
 use raft::eraftpb::Message;
 use std::{cmp::Reverse, collections::BinaryHeap};
 

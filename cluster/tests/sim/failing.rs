@@ -9,7 +9,7 @@ use super::{
     world::World,
 };
 use cluster::{replica::Figures, rng::Rng};
-use proto::{command::NodeId, limit::lease::QuotaDenial};
+use proto_ledger::{command::NodeId, limit::lease::QuotaDenial};
 
 pub const MAJORITY_SERVES: &str = "a healthy majority serves";
 pub const DOES_NOT_LEAD: &str = "a failing disk does not lead";

@@ -18,7 +18,7 @@ use super::{
     seeds::run_with,
     tables::{ONE_ACCOUNT, ONE_EXECUTION, ONE_RENEWAL, REFUSAL_IS_FINAL},
 };
-use proto::faults::Fault;
+use proto_ledger::faults::Fault;
 
 /// Most seeds that a fault may stay undetected. The rarest do harm in one of a few thousand. The
 /// search for a fault ends at the first seed that shows it.
@@ -36,7 +36,7 @@ const NOTHING_TWICE: &str = "spent + returned + bucket <= granted";
 const ONLY_RETURNS: &str = "only what was returned is credited";
 
 /// These harm only a counter that nobody has used for two windows, which the busy counters here
-/// never are. `proto/tests/slow/spans.rs` catches them.
+/// never are. `proto/ledger/tests/slow/spans.rs` catches them.
 const OF_UNUSED_COUNTERS: [Fault; 2] = [Fault::SilentAllowanceNotCarried, Fault::UsedWindowHasRoom];
 
 /// The fault, the disturbances that it needs to do harm, and the invariant that must detect it.

@@ -16,7 +16,7 @@ use super::{
     world::World,
 };
 use cluster::rng::Rng;
-use proto::limit::{CounterKey, lease::QuotaDenial};
+use proto_ledger::limit::{CounterKey, lease::QuotaDenial};
 
 pub const FITS_THE_SPAN: &str = "a call that fits into the span is admitted";
 pub const NINE_TENTHS: &str = "an agent within nine tenths of a limit is not denied";

@@ -13,7 +13,7 @@ use super::{
     world::World,
 };
 use cluster::{codec, replica::Persist};
-use proto::limit::{CounterKey, lease::QuotaDenial};
+use proto_ledger::limit::{CounterKey, lease::QuotaDenial};
 
 const NOBODY_IS_DENIED: &str = "a healthy fleet denies no call below its limit";
 

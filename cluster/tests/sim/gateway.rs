@@ -11,7 +11,7 @@ use cluster::{
     machine::Machine,
     wire::{Operate, Push, Request, Response},
 };
-use proto::{
+use proto_ledger::{
     command::NodeId,
     control::Control,
     limit::{
@@ -95,7 +95,7 @@ pub struct Gateway {
     pub exchanges: BTreeMap<u64, Message>,
     /// The estimate of the replicated time.
     pub clock: LedgerClock,
-    pub faults: proto::faults::Faults,
+    pub faults: proto_ledger::faults::Faults,
 }
 
 impl Gateway {
@@ -152,7 +152,7 @@ impl Gateway {
         }
     }
 
-    pub fn with_faults(mut self, faults: proto::faults::Faults) -> Self {
+    pub fn with_faults(mut self, faults: proto_ledger::faults::Faults) -> Self {
         self.faults = faults;
         self.client.set_faults(faults);
         self.allowances.set_faults(faults);
@@ -414,7 +414,7 @@ impl World {
                 gateway.members_told = gateway.members_told.max(members_version);
                 let voters = members
                     .iter()
-                    .filter(|m| m.role == proto::command::Role::Voter)
+                    .filter(|m| m.role == proto_ledger::command::Role::Voter)
                     .map(|m| m.node)
                     .collect();
                 // A joining node knows no members yet.
@@ -446,7 +446,7 @@ impl World {
 impl Gateway {
     pub fn counters_of(
         &mut self,
-        key: proto::limit::CounterKey,
+        key: proto_ledger::limit::CounterKey,
     ) -> impl Iterator<Item = &mut Counter> {
         self.counters
             .iter_mut()
@@ -478,7 +478,7 @@ impl Gateway {
         let version = Some(machine.members_version());
         if machine.index() > 0 && self.members_version != version {
             self.members_version = version;
-            let votes = |role| role == proto::command::Role::Voter;
+            let votes = |role| role == proto_ledger::command::Role::Voter;
             let voters = machine.members().filter(|(_, e)| votes(e.role));
             let voters = voters.map(|(node, _)| node).collect();
             self.take_voters(voters, now);
@@ -494,7 +494,7 @@ impl Gateway {
     fn freshened(
         &mut self,
         asked_ns: u64,
-        page: proto::control::Page,
+        page: proto_ledger::control::Page,
         members_version: u64,
         now: Now,
     ) {

@@ -3,7 +3,7 @@
 
 use super::{clock::SECOND, event::Event, scenes::Scene, world::World};
 use cluster::{clock::MARK_INTERVAL_MS, machine::Machine};
-use proto::{
+use proto_ledger::{
     approval::{Query, State},
     command::Batch,
 };

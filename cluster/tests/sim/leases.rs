@@ -13,7 +13,7 @@ use cluster::{
     handle::message_request,
     wire::{Push, Request, Response},
 };
-use proto::{
+use proto_ledger::{
     limit::{
         Identity,
         bucket::Bucket,

@@ -7,7 +7,7 @@ use super::{
     world::World,
 };
 use cluster::wire::{Request, Response};
-use proto::marks::{CLEAR_WAIT_MS, Change, FRESH_MS, LAST_MS_MAX, MarkingCall, Query};
+use proto_ledger::marks::{CLEAR_WAIT_MS, Change, FRESH_MS, LAST_MS_MAX, MarkingCall, Query};
 use std::collections::BTreeMap;
 
 pub const NO_MARK_MISSED: &str = "no call misses a mark";
@@ -126,7 +126,9 @@ impl World {
                 }
             }
             (MarkPurpose::ClearRead, Some(Response::Marks(page))) => {
-                let waits = !self.faults.has(proto::faults::Fault::ClearDoesNotWait);
+                let waits = !self
+                    .faults
+                    .has(proto_ledger::faults::Fault::ClearDoesNotWait);
                 let due_ns = self.now(host).boot_ns + u64::from(waits) * CLEAR_WAIT_MS * MS;
                 self.memory_of_marks(host)
                     .clear

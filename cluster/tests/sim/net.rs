@@ -4,7 +4,7 @@ use cluster::{
     rng::Rng,
     wire::{Extra, Push, Request, Response},
 };
-use proto::command::NodeId;
+use proto_ledger::command::NodeId;
 use raft::eraftpb::Message;
 use std::{collections::BTreeMap, rc::Rc};
 

@@ -10,7 +10,7 @@ use super::{
     world::World,
 };
 use cluster::wire::Operate;
-use proto::limit::lease::{QuotaDenial, WAIT_MAX_NS};
+use proto_ledger::limit::lease::{QuotaDenial, WAIT_MAX_NS};
 
 pub const FEW_WAIT: &str = "paced calls do not wait";
 pub const ELECTION_DENIES_NOBODY: &str = "an election denies nobody";

@@ -10,7 +10,7 @@ use super::{
     policy::{self, KeyPlan, LimitPlan, Mode, Terms, pick},
 };
 use cluster::{clock::MARK_INTERVAL_MS, rng::Rng};
-use proto::limit::{CounterKey, lease::Subject, ledger::Bounds};
+use proto_ledger::limit::{CounterKey, lease::Subject, ledger::Bounds};
 use std::ops::Range;
 
 /// Disturbances and operators' actions. Each seed uses only some of them, because rare faults would otherwise be hidden

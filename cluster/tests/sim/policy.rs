@@ -5,7 +5,7 @@
 //! the further limits repeat the length of an earlier one.
 
 use cluster::rng::Rng;
-use proto::limit::{
+use proto_ledger::limit::{
     CounterKey, Identity, Window,
     amount::MICRO,
     lease::Subject,

@@ -23,7 +23,7 @@ use cluster::{
     rng::Rng,
     wire::{Extra, Request, Response},
 };
-use proto::{
+use proto_ledger::{
     command::{NodeId, RULES_VERSION},
     limit::{
         CounterKey, Identity, Window,

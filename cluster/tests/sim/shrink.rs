@@ -9,7 +9,7 @@ use super::{
     world::World,
 };
 use cluster::wire::{Operate, Response};
-use proto::command::{NodeId, Role};
+use proto_ledger::command::{NodeId, Role};
 
 impl World {
     /// A change of voters is being written.

@@ -8,7 +8,7 @@ use super::{
     world::World,
 };
 use cluster::{machine::Machine, membership::Configuration, replica::initial_state};
-use proto::{
+use proto_ledger::{
     command::{Batch, Command, Member, NodeId, RULES_VERSION, Role},
     limit::ledger::Bounds,
     time::Now,

@@ -2,7 +2,7 @@
 
 use super::{clock::SECOND, scenes::Scene, world::World};
 use cluster::wire::{Request, Response};
-use proto::{
+use proto_ledger::{
     approval::{
         Account, Answer, Approval, ApprovalId, Approver, Change, Fingerprint, Question, State,
         Terms,

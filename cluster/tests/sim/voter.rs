@@ -13,7 +13,7 @@ use cluster::{
     replica::{Effects, Persist, Replica, ReplicaSettings, Stop},
     wire::{Push, Request, Response},
 };
-use proto::{command::NodeId, time::Now};
+use proto_ledger::{command::NodeId, time::Now};
 use raft::eraftpb::{Message, MessageType};
 use std::{collections::BTreeMap, rc::Rc};
 

@@ -25,7 +25,7 @@ use cluster::{
     rng::Rng,
     wire::{Push, Request, Response},
 };
-use proto::{
+use proto_ledger::{
     command::{NodeId, Role},
     time::Now,
 };
@@ -120,7 +120,7 @@ pub struct World {
     pub tables: Tables,
     pub marks: MarkHistory,
     pub done: bool,
-    pub faults: proto::faults::Faults,
+    pub faults: proto_ledger::faults::Faults,
     pub trace: bool,
     /// The id of the next machine that joins.
     pub next_node: u64,
@@ -265,7 +265,7 @@ impl World {
             is_moving: false,
             is_scaled_away: false,
             rejecting: BTreeSet::new(),
-            rules_max: proto::command::RULES_VERSION,
+            rules_max: proto_ledger::command::RULES_VERSION,
             voters: self.voters(),
             wanted: self
                 .plan

@@ -5,7 +5,7 @@ use cluster::{
     handle::{Error, Failure},
     wire::Counters,
 };
-use proto::limit::CounterKey;
+use proto_ledger::limit::CounterKey;
 use std::{fs::File, io::Write, path::Path, process::Command};
 
 /// Path of the small disk, for the inner test process.
@@ -15,7 +15,7 @@ const LEASES_MAX: u128 = 50_000;
 
 #[test]
 fn what_was_acknowledged_before_the_disk_was_full_is_there_when_it_has_room_again() {
-    support::require_root();
+    daemon_tests_support::require_root();
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().display();
     // In a mount namespace of its own, which ends with the process.

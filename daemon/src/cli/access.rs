@@ -1,7 +1,7 @@
 //! `tollgate access`
 
 use super::resources::{self, Delete, Destination, List, Show};
-use proto::control::Kind;
+use proto_ledger::control::Kind;
 use serde_json::{Map, Value, json};
 use std::{path::PathBuf, process::ExitCode};
 

@@ -1,17 +1,16 @@
 //! How commands reach a running gateway, and print its replies.
 
-use super::admin_url::AdminUrl;
-use super::nearby::Purpose;
-use crate::admin::{self, AdminAddress, ClientError, running::Starting};
+use super::{admin_url::AdminUrl, nearby::Purpose};
 use anyhow::Context as _;
 use bytes::Bytes;
+use daemon_api::client::{AdminAddress, blocking};
+use daemon_base::{
+    remark,
+    terminal::{print, print_json},
+};
 use proto::admin::{AdminCall, GetStatus};
 use serde::Serialize;
-use std::{
-    io::{self, Write as _},
-    path::{Path, PathBuf},
-    sync::atomic::{AtomicBool, Ordering::Relaxed},
-};
+use std::path::{Path, PathBuf};
 
 /// Which gateway receives the request, and how its reply is printed.
 #[derive(Debug, clap::Args)]
@@ -69,25 +68,13 @@ impl Gateway {
         let to = remote
             .as_ref()
             .map_or(AdminAddress::Socket(&socket), AdminAddress::Remote);
-        let send = || {
-            let mut reply = None;
-            complete(Box::pin(async {
-                reply = Some(admin::call_at(to, request, document.clone()).await)
-            }))?;
-            reply.context("the request was not sent")
-        };
-        static IS_FIRST: AtomicBool = AtomicBool::new(true);
-        let is_first = IS_FIRST.swap(false, Relaxed);
-        match send()? {
-            Err(ClientError::NoGateway { .. }) if is_first && Starting::wait(&socket) => {
-                Ok(send()??)
-            }
-            reply => Ok(reply?),
-        }
+        blocking::call(to, request, document)
     }
 
     /// The remote gateway if one is named, and otherwise the socket.
-    fn address(&self) -> anyhow::Result<(Option<admin::RemoteAdmin>, PathBuf)> {
+    fn address(
+        &self,
+    ) -> anyhow::Result<(Option<daemon_api::client::remote::RemoteAdmin>, PathBuf)> {
         let remote = self
             .url
             .remote(self.socket.is_some() || self.config.is_some())?;
@@ -108,7 +95,7 @@ impl Gateway {
     /// A sentence if the gateway at the socket of --config was started from another file.
     pub(super) fn other_configuration(&self) -> Option<String> {
         let named = self.config.as_deref()?;
-        let note = admin::running::GatewayNote::read(&self.socket().ok()?)?;
+        let note = daemon_api::client::running::GatewayNote::read(&self.socket().ok()?)?;
         (!note.is_of(named)).then(|| {
             format!(
                 "{} is not the configuration that runs: {note} has its admin socket",
@@ -184,7 +171,7 @@ impl Gateway {
 
     /// Whether a gateway has made the socket at which it would be asked.
     pub(super) fn has_socket(&self) -> bool {
-        crate::sys::HAS_GATEWAY && self.socket().map_or(true, |socket| socket.exists())
+        daemon_base::sys::HAS_GATEWAY && self.socket().map_or(true, |socket| socket.exists())
     }
 
     /// Whether replies are printed as JSON.
@@ -206,27 +193,5 @@ impl Gateway {
                 path.display()
             )
         })
-    }
-}
-
-/// The future's type is erased, so that the scheduler is compiled once and not for each admin call.
-fn complete(work: futures_util::future::LocalBoxFuture<'_, ()>) -> io::Result<()> {
-    tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()?
-        .block_on(work);
-    Ok(())
-}
-
-pub(super) fn print_json(value: &impl Serialize) -> anyhow::Result<()> {
-    let text = proto::printable::json(&serde_json::to_string(value)?).into_owned() + "\n";
-    Ok(print(text.as_bytes())?)
-}
-
-/// A reader that closes the pipe early (`| head`) is no error.
-pub(super) fn print(text: &[u8]) -> io::Result<()> {
-    match io::stdout().write_all(text) {
-        Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(()),
-        written => written,
     }
 }

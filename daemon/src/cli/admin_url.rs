@@ -1,7 +1,9 @@
 //! The flags with which commands reach a gateway over its `admin.tcp`.
 
-use crate::{admin::RemoteAdmin, config::environment, file, view::ClientTls};
 use anyhow::{Context as _, ensure};
+use daemon_api::client::remote::RemoteAdmin;
+use daemon_base::{file, view::ClientTls};
+use daemon_config::environment;
 use std::path::PathBuf;
 
 const HEADING: &str = "A remote gateway";

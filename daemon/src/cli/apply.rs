@@ -1,13 +1,14 @@
 //! `tollgate apply`
 
-use super::status::{Gateway, print};
-use crate::{admin::ClientError, config, file};
+use super::status::Gateway;
 use anyhow::{Context as _, bail, ensure};
+use daemon_api::client::ClientError;
+use daemon_base::{file, remark, terminal::print};
 use proto::{
     admin::control::{Applied, Apply, Document, FOLDER_BYTES_MAX, Folder, kind_word},
-    control::Kind,
     printable,
 };
+use proto_ledger::control::Kind;
 use std::{
     collections::BTreeSet,
     fmt::Write as _,
@@ -163,7 +164,7 @@ fn document(kind: Kind, file_name: &str, path: &Path) -> anyhow::Result<Document
         bail!("{a_kind} is a file NAME.yaml, NAME.yml or NAME.json: rename it, or move it away");
     };
     ensure!(
-        config::is_name(name),
+        daemon_config::is_name(name),
         "the name of {a_kind} is 1 to 64 of A-Z a-z 0-9 _ . -: rename the file"
     );
     Ok(Document {

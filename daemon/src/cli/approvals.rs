@@ -3,11 +3,8 @@
 mod source;
 
 use self::source::Source;
-use super::{
-    status::print,
-    table::{plain, table},
-};
-use crate::sys::programs::shell_word;
+use super::table::{plain, table};
+use daemon_base::{remark, sys::programs::shell_word, terminal::print};
 use proto::{
     admin::approvals::{Approval, Approvals},
     held::headline,

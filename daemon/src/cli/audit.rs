@@ -4,16 +4,12 @@ mod output;
 mod reader;
 
 use super::status::Gateway;
-use crate::{
-    audit::read::{Cursor, Group, Totals, when},
-    protect::{ProtectedServer, overview},
-};
 use clap::ValueEnum as _;
+use daemon_base::audit::read::{Cursor, Group, Totals, when};
+use daemon_laptop::protect::{ProtectedServer, overview};
 use output::{Form, Output};
-use proto::{
-    admin::trail::{GetAudit, GetUsage, LINES_MAX},
-    time::rfc3339,
-};
+use proto::admin::trail::{GetAudit, GetUsage, LINES_MAX};
+use proto_ledger::time::rfc3339;
 use reader::Reader;
 use std::{io, path::PathBuf, process::ExitCode, thread::sleep, time::Duration};
 

@@ -1,8 +1,9 @@
 //! `tollgate auth`
 
 use super::{status::Gateway, table::table, who_can};
-use crate::{admin::ClientError, file};
 use anyhow::{Context as _, ensure};
+use daemon_api::client::ClientError;
+use daemon_base::{file, remark};
 use http::StatusCode;
 use proto::{
     admin::people::{
@@ -10,8 +11,8 @@ use proto::{
     },
     identity::TOKEN_BYTES_MAX,
     printable,
-    time::span,
 };
+use proto_ledger::time::span;
 use std::{
     io::{self, IsTerminal as _},
     process::ExitCode,

@@ -1,13 +1,10 @@
 //! `tollgate call`
 
 use super::{connect, remote::RemoteArgs, status, tools::own_command};
-use crate::{
-    bounds::Bounds,
-    catalog::{Lister, ToolResult},
-    logs,
-    upstream::ErrorKind,
-};
 use anyhow::{Context as _, anyhow};
+use daemon_api::tool_result::ToolResult;
+use daemon_base::{bounds::Bounds, logs, remark};
+use daemon_core::servers::{catalog::Lister, upstream::ErrorKind};
 use proto::{mask::PLACEHOLDER_NOTE, printable};
 use serde_json::{Value, json, value::RawValue};
 use std::{path::PathBuf, process::ExitCode};
@@ -71,8 +68,8 @@ fn url(to: String, gateway: &status::Gateway) -> anyhow::Result<String> {
     }
     let socket = gateway.socket()?;
     Ok(
-        match crate::admin::running::GatewayNote::read(&socket).and_then(|note| note.url) {
-            None if socket != crate::config::default_admin_socket() => anyhow::bail!(
+        match daemon_api::client::running::GatewayNote::read(&socket).and_then(|note| note.url) {
+            None if socket != daemon_config::default_admin_socket() => anyhow::bail!(
                 "no gateway answers at {}: start it, or give --to a URL",
                 socket.display()
             ),
@@ -138,8 +135,10 @@ pub(super) fn run(mut args: CallArgs) -> anyhow::Result<ExitCode> {
     }
     let read = ToolResult::of(&result);
     match args.json {
-        true => status::print_json(&result)?,
-        false => status::print(format!("{}\n", printable::lines(read.text.trim_end())).as_bytes())?,
+        true => daemon_base::terminal::print_json(&result)?,
+        false => daemon_base::terminal::print(
+            format!("{}\n", printable::lines(read.text.trim_end())).as_bytes(),
+        )?,
     }
     Ok(ExitCode::from(u8::from(read.is_error)))
 }

@@ -13,27 +13,26 @@ mod scanners;
 mod secrets;
 mod trial;
 
-use self::cluster::ClusterResources;
-use self::findings::Findings;
+use self::{cluster::ClusterResources, findings::Findings};
 use super::{
     schema::{self, SchemaFile},
     status::Gateway,
 };
-use crate::{
+use anyhow::{Context, anyhow, bail, ensure};
+use daemon_admin::control::changes::{self, Configuration};
+use daemon_base::{
     bounds::Bounds,
-    config::{self, FileProblem, PolicyDocument, given_secrets},
-    control::changes::{self, Configuration},
-    file,
-    protect::overview::{RuleFile, unused_policies},
+    file, remark,
     view::{State, View},
 };
-use anyhow::{Context, anyhow, bail, ensure};
+use daemon_config::{FileProblem, PolicyDocument, given_secrets};
+use daemon_laptop::protect::overview::{RuleFile, unused_policies};
 use proto::{
-    control::Control,
     doc::{self, Node, Problem, Value, suggest},
     mask::DataKind,
     policy::{dialect, report},
 };
+use proto_ledger::control::Control;
 use std::{
     collections::BTreeSet,
     path::{Path, PathBuf},
@@ -144,7 +143,7 @@ pub fn run(mut args: CheckArgs) -> anyhow::Result<ExitCode> {
             remark!("There are no files of rules yet, so the default baseline applies.");
         }
     } else if args.files.is_empty() {
-        let here = PathBuf::from(super::DEFAULT_CONFIG);
+        let here = PathBuf::from(daemon_config::DEFAULT_CONFIG);
         let found = if here.exists() {
             Some(here)
         } else {
@@ -181,7 +180,7 @@ pub fn run(mut args: CheckArgs) -> anyhow::Result<ExitCode> {
         fine = false;
     }
     if args.json {
-        super::status::print_json(&out.into_json(fine))?;
+        daemon_base::terminal::print_json(&out.into_json(fine))?;
     }
     Ok(match fine {
         true => ExitCode::SUCCESS,
@@ -199,7 +198,7 @@ fn check(out: &mut Findings, path: &Path, args: &CheckArgs) -> anyhow::Result<bo
     let mut fine = true;
     let mut definitions = live::Definitions::new();
     if args.live {
-        let loaded = config::load(path, 1).map_err(|_| {
+        let loaded = daemon_config::load(path, 1).map_err(|_| {
             anyhow!(
                 "{}: --live needs a configuration, which names servers",
                 path.display()
@@ -269,10 +268,10 @@ fn read(
     match kind {
         Document::Config => {
             let loaded = match path {
-                _ if args.is_review() => config::load_for_review(path, &text),
-                _ if path.is_file() => config::load(path, 1),
+                _ if args.is_review() => daemon_config::load_for_review(path, &text),
+                _ if path.is_file() => daemon_config::load(path, 1),
                 // A pipe can be read only once, and has no directory.
-                _ => config::load_text(&text, Path::new("."), 1),
+                _ => daemon_config::load_text(&text, Path::new("."), 1),
             };
             let checked = report_config(out, path, loaded, cluster, summarise);
             if checked.is_none() && is_in_folder_of_apply(path) {
@@ -344,7 +343,7 @@ fn print_in_file(out: &mut Findings, path: &Path, problems: Vec<Problem>) -> boo
 fn report_config(
     out: &mut Findings,
     path: &Path,
-    loaded: Result<config::Loaded, Vec<FileProblem>>,
+    loaded: Result<daemon_config::Loaded, Vec<FileProblem>>,
     cluster: Option<&ClusterResources>,
     summarise: bool,
 ) -> Option<Checked> {
@@ -357,7 +356,7 @@ fn report_config(
     };
     out.problems(loaded.remarks.iter().cloned());
     let (view, file) = (&loaded.view, path.display());
-    for warning in super::exposure::of_config(&loaded) {
+    for warning in daemon_config::exposure::of_config(&loaded) {
         out.remark("warning", format!("{file}: warning: {warning}"));
     }
     let conflicts = cluster

@@ -6,17 +6,17 @@ mod undone;
 
 pub(super) use offline::{forget_if_removed, join_first};
 
-use super::{new_file, status::Gateway};
-use crate::settings::ClusterSettings;
+use super::status::Gateway;
 use anyhow::{Context as _, bail, ensure};
 use clap::ValueEnum;
-use proto::admin::troubles::Trouble;
-use proto::{
-    admin::members::{
+use daemon_base::{file::new_file, remark, settings::ClusterSettings};
+use proto::admin::{
+    members::{
         AcceptClock, CancelRemoval, Forget, GetCluster, NewToken, Remove, Snapped, Snapshot, Token,
     },
-    command::Role,
+    troubles::Trouble,
 };
+use proto_ledger::command::Role;
 use std::{
     fs,
     io::{self, IsTerminal as _, Write as _},
@@ -71,7 +71,7 @@ enum Command {
         role: As,
         /// How long it is valid, e.g. 10m; at most 24h
         #[arg(long, value_name = "TIME", default_value = "10m")]
-        ttl: crate::config::units::HumanDuration,
+        ttl: daemon_config::units::HumanDuration,
         /// Write it into this file (mode 0600) instead of printing it
         #[arg(short, long, value_name = "FILE")]
         out: Option<PathBuf>,

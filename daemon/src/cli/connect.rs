@@ -1,11 +1,10 @@
 //! `tollgate connect`
 
 use super::{LOCAL_ENDPOINTS, login::SignInArgs, remote::RemoteArgs, token};
-use crate::wrap::{self, Setup, WrappedServer};
 use anyhow::Context as _;
+use daemon_core::front::wrap::{self, Setup, WrappedServer};
 use proto::policy;
-use std::time::Duration;
-use std::{path::PathBuf, process::ExitCode};
+use std::{path::PathBuf, process::ExitCode, time::Duration};
 
 /// Arguments of `tollgate connect`.
 #[derive(Debug, clap::Args)]
@@ -55,7 +54,7 @@ pub(super) fn url(endpoint: String) -> String {
 
 /// The other side decides. Nothing is counted, held or recorded here, so there is no state directory.
 fn allowing_all(advice_after_401: Option<String>) -> anyhow::Result<Setup> {
-    let site = crate::protect::wraps::policy::site("connect")?;
+    let site = daemon_laptop::protect::wraps::policy::site("connect")?;
     let policy = policy::load(r#"{"version": "1", "default": "allow"}"#)
         .and_then(|loaded| policy::compile(&loaded.policy, site));
     Ok(Setup {

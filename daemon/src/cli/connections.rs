@@ -1,11 +1,12 @@
 //! `tollgate server connect`, `disconnect` and `connections`, and `tollgate grant secret`.
 
 use super::{status::Gateway, table::table};
-use crate::{
-    credentials::{SHARED, person_holder},
-    file::{self, SECRET_BYTES},
-};
 use anyhow::{Context as _, ensure};
+use daemon_base::{
+    file::{self, SECRET_BYTES},
+    remark,
+};
+use daemon_core::auth::credentials::{SHARED, person_holder};
 use proto::admin::connections::{
     ConnectServer, Connection, DisconnectServer, GetConnections, PutSecret,
 };

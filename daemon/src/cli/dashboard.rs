@@ -1,15 +1,13 @@
 //! `tollgate dashboard`
 
 use super::{protect::WRAP_CHECKS, status::Gateway};
-use crate::{
-    admin::{Api, ClientError, Pages as _},
-    clock,
-    console::{Console, Site},
-    protect::WrapAdmin,
-    seal::Sealer,
-};
 use anyhow::{anyhow, ensure};
-use proto::{admin::dashboard::NewLink, limit::HashKey};
+use daemon_api::{Api, browser::Pages as _, client::ClientError};
+use daemon_base::{clock, remark, seal::Sealer};
+use daemon_console::{Console, Site};
+use daemon_laptop::protect::WrapAdmin;
+use proto::admin::dashboard::NewLink;
+use proto_ledger::limit::HashKey;
 use std::{
     io::{self, IsTerminal as _},
     process::ExitCode,
@@ -79,7 +77,7 @@ fn serve_wraps(request: &NewLink) -> anyhow::Result<ExitCode> {
     );
     let sealer = Sealer::new(&HashKey(clock::random()));
     let console = Console::new(Site::default(), sealer, None);
-    let by = platform::sys::own_user_label();
+    let by = cluster_platform::sys::own_user_label();
     let (pressed, mut enter) = tokio::sync::mpsc::channel(1);
     std::thread::spawn(move || {
         let mut lines = io::stdin().lines().map_while(Result::ok);

@@ -2,14 +2,16 @@
 
 mod agents;
 
-use crate::{
-    admin, cli::new_file, clock, config, console::Showcase, hash::hash_token, logs, server::Server,
-    spawner::Spawner,
-};
+use crate::server::Server;
 use agents::AGENTS;
 use anyhow::{Context as _, bail, ensure};
-use platform::sys::DirBuilderExt as _;
-use proto::{admin::control::Put, control::Kind, grant::encode_token};
+use cluster_platform::sys::DirBuilderExt as _;
+use daemon_base::{clock, file::new_file, hash::hash_token, logs};
+use daemon_console::Showcase;
+use daemon_core::servers::spawner::Spawner;
+use loadtest_server::{Options, Running, Upstream};
+use proto::{admin::control::Put, grant::encode_token};
+use proto_ledger::control::Kind;
 use serde_json::{Map, Value, json};
 use std::{
     fmt::Write as _,
@@ -19,7 +21,6 @@ use std::{
     path::{Path, PathBuf},
     process::ExitCode,
 };
-use test_server::{Options, Running, Upstream};
 
 /// The gateway's port unless it is taken.
 const PORT: u16 = 8080;
@@ -43,7 +44,7 @@ pub struct DemoArgs {
 #[derive(Debug, clap::Subcommand)]
 enum Only {
     /// Start only the demo's MCP server, without a gateway before it
-    Server(test_server::cli::Args),
+    Server(loadtest_server::cli::Args),
 }
 
 /// An endpoint of the demo: its name, the shipped policy before it, what that shows.
@@ -104,7 +105,7 @@ const TOOLS: &[&str] = &[
 /// Runs `tollgate demo`.
 pub fn run(args: DemoArgs) -> anyhow::Result<ExitCode> {
     if let Some(Only::Server(args)) = args.only {
-        test_server::cli::run(args)?;
+        loadtest_server::cli::run(args)?;
         return Ok(ExitCode::SUCCESS);
     }
     let (server, mailbox) = (
@@ -120,7 +121,7 @@ pub fn run(args: DemoArgs) -> anyhow::Result<ExitCode> {
     let port = args
         .port
         .unwrap_or_else(|| if is_free(PORT) { PORT } else { 0 });
-    let loaded = match config::load_text(&configuration(port, &scratch.0), &scratch.0, 1) {
+    let loaded = match daemon_config::load_text(&configuration(port, &scratch.0), &scratch.0, 1) {
         Ok(loaded) => loaded,
         Err(problems) => {
             let problems: Vec<String> = problems.iter().map(ToString::to_string).collect();
@@ -195,7 +196,8 @@ fn furnish(socket: &Path, documents: Vec<Document>) -> anyhow::Result<()> {
             if_version: None,
             allow_shadow: false,
         };
-        let written = runtime.block_on(admin::call_with(socket, &request, text.into()))?;
+        let written =
+            runtime.block_on(daemon_api::client::call_with(socket, &request, text.into()))?;
         ensure!(written.active, "`{name}` did not become active");
     }
     Ok(())

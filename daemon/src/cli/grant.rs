@@ -5,21 +5,17 @@ mod many;
 pub(super) mod people;
 mod sheet;
 
-use crate::{
-    clock,
-    config::{
-        self,
-        documents::{
-            StoredGrant,
-            change::{GrantChange, typed_end},
-            unplaced,
-        },
-        is_name,
-        units::HumanDuration,
-    },
-    hash::mint_token,
-};
 use anyhow::{anyhow, ensure};
+use daemon_base::{clock, hash::mint_token};
+use daemon_config::{
+    documents::{
+        StoredGrant,
+        change::{GrantChange, typed_end},
+        unplaced,
+    },
+    is_name,
+    units::HumanDuration,
+};
 use proto::{
     admin::{
         FieldError,
@@ -120,7 +116,7 @@ struct New {
     #[arg(long, value_name = "WHEN")]
     expires: Option<String>,
     /// How long a call waits for an approval before the agent is told to call again later, e.g. 45s
-    #[arg(long, value_name = "TIME", value_parser = crate::config::units::hold_max)]
+    #[arg(long, value_name = "TIME", value_parser = daemon_config::units::hold_max)]
     hold_max: Option<HumanDuration>,
     #[command(flatten)]
     budget: BudgetArgs,
@@ -143,13 +139,13 @@ pub fn run(args: GrantArgs) -> anyhow::Result<ExitCode> {
     let (token, hash) = mint_token();
     let stanza = new.grant(hash, clock::now().unix_ms)?.stanza();
     if json {
-        super::status::print_json(
+        daemon_base::terminal::print_json(
             &json!({ "token": new.who.is_empty().then_some(token), "entry": stanza }),
         )?;
         return Ok(ExitCode::SUCCESS);
     }
     eprintln!("# Put this under `grants` in the configuration, or into a file of `grants_files`.");
-    eprint!("{}", config::yaml(&[stanza]));
+    eprint!("{}", daemon_config::yaml(&[stanza]));
     if new.who.is_empty() {
         println!("{token}");
     }
@@ -292,8 +288,8 @@ mod tests {
         let new = new(Some("Ada's \"laptop\""), &["a", "b"], Some("90d"));
         let stanza = new.grant(hash, 1_785_230_400_125).unwrap().stanza();
         let servers = json!({ "a": { "command": "cat" }, "b": { "command": "cat" } });
-        let text = config::yaml(&json!({ "servers": servers, "grants": [stanza] }));
-        let loaded = config::load_text(&text, Path::new("/"), 1).unwrap();
+        let text = daemon_config::yaml(&json!({ "servers": servers, "grants": [stanza] }));
+        let loaded = daemon_config::load_text(&text, Path::new("/"), 1).unwrap();
         let grant = &loaded.view.grants[&hash];
         assert!(grant.id.starts_with("ada-s-laptop-"), "{}", grant.id);
         assert_eq!(grant.label.as_deref(), Some("Ada's \"laptop\""));

@@ -26,7 +26,7 @@ pub(super) fn grouped(program: Command) -> Command {
             let _ = writeln!(template, "  {:<12} {about}", command.get_name());
         }
     }
-    if !crate::sys::HAS_GATEWAY {
+    if !daemon_base::sys::HAS_GATEWAY {
         let names = super::systems::WITHOUT_GATEWAY.join(", ");
         let _ = writeln!(
             template,

@@ -1,14 +1,13 @@
 //! `tollgate hook`
 
-use super::status::print;
-use crate::{
-    client_files::hooks::{HookClient, Phase, TIMEOUT},
-    config::units::HumanDuration,
-    protect::hook::{self, Answer, INPUT_BYTES_MAX},
-    view::ApprovalSettings,
-};
 use anyhow::ensure;
 use clap::{Args as _, FromArgMatches as _};
+use daemon_base::{terminal::print, view::ApprovalSettings};
+use daemon_config::{
+    client_files::hooks::{HookClient, Phase, TIMEOUT},
+    units::HumanDuration,
+};
+use daemon_laptop::protect::hook::{self, Answer, INPUT_BYTES_MAX};
 use std::{
     io::{self, IsTerminal as _, Read as _, Write as _},
     process::ExitCode,
@@ -56,7 +55,7 @@ pub(super) fn of_client() -> Option<HookArgs> {
     let mut words = std::env::args_os().skip(1).peekable();
     words
         .peek()
-        .filter(|word| *word == "hook" && crate::sys::HAS_GATEWAY)?;
+        .filter(|word| *word == "hook" && daemon_base::sys::HAS_GATEWAY)?;
     let command = HookArgs::augment_args(clap::Command::new("hook"));
     HookArgs::from_arg_matches(&command.try_get_matches_from(words).ok()?).ok()
 }
@@ -74,7 +73,7 @@ pub(super) fn run(args: &HookArgs) -> anyhow::Result<ExitCode> {
         .hold
         .map_or(ApprovalSettings::default().hold, |hold| hold.0);
     if args.exit_status {
-        crate::logs::stop_telling_user();
+        daemon_base::logs::stop_telling_user();
     }
     let work = move || {
         let mut input = Vec::new();

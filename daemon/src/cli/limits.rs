@@ -1,15 +1,15 @@
 //! `tollgate limits`
 
 use super::{status::Gateway, table::table};
-use crate::{admin::ClientError, protect::overview};
 use anyhow::bail;
-use proto::{
-    admin::{
-        Counter, GetGrant, GetLimits, Limits, LostQuota, UsedUp,
-        members::{Credit, Credited, Holder, OpenWindows, Reset},
-    },
-    time::span,
+use daemon_api::client::ClientError;
+use daemon_base::remark;
+use daemon_laptop::protect::overview;
+use proto::admin::{
+    Counter, GetGrant, GetLimits, Limits, LostQuota, UsedUp,
+    members::{Credit, Credited, Holder, OpenWindows, Reset},
 };
+use proto_ledger::time::span;
 use std::process::ExitCode;
 
 #[rustfmt::skip]

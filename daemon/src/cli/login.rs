@@ -1,15 +1,15 @@
 //! `tollgate login` and `tollgate logout`, and the flags of every command that signs in.
 
 use super::remote::RemoteArgs;
-use crate::{
-    config,
-    credentials::{
-        Credentials, SHARED,
-        user::{self, Browser, UserSignIn},
-    },
+use anyhow::{Context as _, anyhow, bail, ensure};
+use daemon_base::{
+    remark, report,
     view::{Hidden, KnownProvider, OAuth, OAuthEndpoints, OAuthParams, SecretMethod, Server},
 };
-use anyhow::{Context as _, anyhow, bail, ensure};
+use daemon_core::auth::credentials::{
+    Credentials, SHARED,
+    user::{self, Browser, UserSignIn},
+};
 use std::{path::PathBuf, process::ExitCode, sync::Arc};
 use tokio::runtime::{Builder, LocalOptions};
 
@@ -86,15 +86,14 @@ impl SignInArgs {
     pub(super) fn apply(&self, server: &Arc<Server>) -> anyhow::Result<(Arc<Server>, Browser)> {
         let secret = match &self.client_secret_file {
             Some(path) => {
-                let secret = crate::file::token(path);
+                let secret = daemon_base::file::token(path);
                 Some(
                     secret
                         .with_context(|| format!("cannot read the secret in {}", path.display()))?,
                 )
             }
-            None => {
-                config::environment("TOLLGATE_CLIENT_SECRET").filter(|secret| !secret.is_empty())
-            }
+            None => daemon_config::environment("TOLLGATE_CLIENT_SECRET")
+                .filter(|secret| !secret.is_empty()),
         };
         let scopes = self
             .scopes

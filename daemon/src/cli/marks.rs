@@ -1,13 +1,11 @@
 //! `tollgate marks`
 
 use super::{status::Gateway, table::table};
-use crate::{
-    marks::MarkStore,
-    protect::wraps::{block_on, default_states},
-};
 use anyhow::{Context as _, anyhow, ensure};
+use daemon_core::state::marks::MarkStore;
+use daemon_laptop::protect::wraps::{block_on, default_states};
 use proto::admin::marks::{ClearMarks, GetMarks, MarkList};
-use proto::marks::PRESUMED;
+use proto_ledger::marks::PRESUMED;
 use std::{
     io::{self, IsTerminal as _},
     process::ExitCode,
@@ -64,7 +62,7 @@ fn marked_caller(gateway: &Gateway, name: String, is_confirmed: bool) -> anyhow:
 }
 
 pub fn run(mut args: MarksArgs) -> anyhow::Result<ExitCode> {
-    args.wrap |= !crate::sys::HAS_GATEWAY && !args.gateway.is_named();
+    args.wrap |= !daemon_base::sys::HAS_GATEWAY && !args.gateway.is_named();
     let own = || {
         default_states()
             .map(|directory| MarkStore::in_directory(&directory))

@@ -14,12 +14,10 @@ pub mod connect;
 mod connections;
 mod dashboard;
 pub mod demo;
-mod exposure;
 mod filter;
 pub mod grant;
 mod help;
 mod hook;
-pub mod import;
 pub mod limits;
 mod login;
 mod manual;
@@ -33,7 +31,6 @@ mod resources;
 pub mod schema;
 pub mod serve;
 pub mod server;
-mod service;
 mod sessions;
 mod sign_ins;
 pub mod status;
@@ -47,23 +44,10 @@ mod vault;
 mod who_can;
 pub mod wrap;
 
-use crate::client_files::LOCAL_ENDPOINTS;
-use crate::{
-    config::{self, FileProblem, Local},
-    spawner,
-};
-use anyhow::anyhow;
 use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
-use platform::sys::OpenOptionsExt as _;
-use std::{
-    fs::{self, File},
-    io,
-    path::Path,
-    process::ExitCode,
-};
-
-/// The configuration that commands read unless another is named.
-const DEFAULT_CONFIG: &str = "tollgate.yaml";
+use daemon_config::{Local, client_files::LOCAL_ENDPOINTS, unusable};
+use daemon_core::servers::spawner;
+use std::{path::Path, process::ExitCode};
 
 /// A gateway that checks the tool calls of AI agents before MCP servers receive them.
 #[derive(Debug, Parser)]
@@ -98,9 +82,9 @@ pub enum Command {
     /// Check configuration and policy files, or show what a policy decides about one call
     Check(check::CheckArgs),
     /// Put the servers of an MCP client's file (.mcp.json) behind Tollgate
-    Import(import::ImportArgs),
+    Import(daemon_laptop::import::ImportArgs),
     /// Make the MCP servers of your clients safe: reading passes, dangerous calls ask, and secrets are masked
-    Protect(import::ProtectArgs),
+    Protect(protect::ProtectArgs),
     /// Create, list, rotate and revoke agents' grants
     #[command(after_help = grant::EXAMPLES)]
     Grant(grant::GrantArgs),
@@ -176,7 +160,7 @@ pub enum Command {
     /// Call one tool as an agent would, and print the result
     Call(call::CallArgs),
     /// Keep the gateway running as a service of your user, also after a reboot
-    Service(service::ServiceArgs),
+    Service(daemon_laptop::service::ServiceArgs),
 }
 
 /// Runs the command line; the exit code is 0 for success, 1 for a problem found, 2 for a wrong call.
@@ -186,12 +170,12 @@ pub fn run() -> anyhow::Result<ExitCode> {
 
 /// As [`run`], with the text that `--version` prints.
 pub fn run_as(version: &'static str) -> anyhow::Result<ExitCode> {
-    let _ = crate::admin::nodes::RELEASE.set(version);
+    let _ = daemon_admin::nodes::comparison::RELEASE.set(version);
     if let Some(args) = hook::of_client() {
         return hook::run(&args);
     }
     let matches = help::grouped(Cli::command()).version(version).get_matches();
-    if !crate::sys::HAS_GATEWAY {
+    if !daemon_base::sys::HAS_GATEWAY {
         systems::ensure_runs_without_gateway(&matches)?;
     }
     let cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
@@ -205,8 +189,8 @@ pub fn run_as(version: &'static str) -> anyhow::Result<ExitCode> {
         Command::Logout(args) => login::logout(&args),
         Command::Tools(args) => tools::run(&args),
         Command::Check(args) => check::run(args),
-        Command::Import(args) => import::run(args),
-        Command::Protect(args) => import::protect(&args),
+        Command::Import(args) => daemon_laptop::import::run(args),
+        Command::Protect(args) => protect::run(&args),
         Command::Grant(args) => grant::run(args),
         Command::Auth(args) => auth::run(args),
         Command::Vault(args) => vault::run(&args),
@@ -233,30 +217,14 @@ pub fn run_as(version: &'static str) -> anyhow::Result<ExitCode> {
         Command::Limits(args) => limits::run(args),
         Command::Reload(args) => status::reload(&args),
         Command::Call(args) => call::run(args),
-        Command::Service(args) => service::run(&args),
+        Command::Service(args) => daemon_laptop::service::run(&args),
         Command::Cluster(args) => cluster::run(args),
     };
-    crate::credentials::wait_for_renewals();
+    daemon_core::auth::credentials::wait_for_renewals();
     ended
 }
 
 /// What commands need of a gateway's configuration. Errors: every problem with its place.
 fn local(path: &Path) -> anyhow::Result<Local> {
-    config::local(path).map_err(unusable)
-}
-
-fn unusable(problems: Vec<FileProblem>) -> anyhow::Error {
-    let lines: Vec<String> = problems.iter().map(ToString::to_string).collect();
-    anyhow!("the configuration cannot be used\n{}", lines.join("\n"))
-}
-
-/// Makes a file with this mode. An older one is removed first, so that neither its mode, its readers nor a link decide
-/// who can read the new one.
-fn new_file(path: &Path, mode: u32) -> io::Result<File> {
-    match fs::remove_file(path) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-        _ => {}
-    }
-    let mut options = File::options();
-    options.write(true).create_new(true).mode(mode).open(path)
+    daemon_config::local(path).map_err(unusable)
 }

@@ -1,15 +1,13 @@
 //! Which gateway a command means when it names none, or whether it means the protected servers.
 
-use super::{DEFAULT_CONFIG, service};
-use crate::{
-    admin::{
-        running::{self, GatewayNote, Starting},
-        stopped_gateways,
-    },
-    config,
-    protect::overview,
-};
 use anyhow::anyhow;
+use daemon_api::client::{
+    running::{self, GatewayNote, Starting},
+    stopped_gateways,
+};
+use daemon_base::remark;
+use daemon_config::DEFAULT_CONFIG;
+use daemon_laptop::{protect::overview, service};
 use std::{
     io::ErrorKind,
     path::{Path, PathBuf},
@@ -32,8 +30,8 @@ pub(super) fn reads_protected(purpose: Purpose) -> bool {
     static CHOSEN: OnceLock<bool> = OnceLock::new();
     *CHOSEN.get_or_init(|| {
         let must_fail = || purpose == Purpose::Monitor && has_stopped_gateway();
-        let is_chosen =
-            !crate::sys::HAS_GATEWAY || overview::is_in_use() && !expects_gateway() && !must_fail();
+        let is_chosen = !daemon_base::sys::HAS_GATEWAY
+            || overview::is_in_use() && !expects_gateway() && !must_fail();
         if is_chosen {
             remark!("No gateway is configured or running. Using the state of `tollgate protect`.");
         }
@@ -43,7 +41,7 @@ pub(super) fn reads_protected(purpose: Purpose) -> bool {
 
 /// Whether a gateway runs or should run. One that was killed has left its socket.
 fn expects_gateway() -> bool {
-    let default = config::default_admin_socket();
+    let default = daemon_config::default_admin_socket();
     Path::new(DEFAULT_CONFIG).exists()
         || default.exists()
         || service::is_installed()
@@ -65,7 +63,7 @@ fn has_stopped_gateway() -> bool {
 /// The socket of the gateway that has started with this file, whatever the file says by now.
 pub(super) fn socket_of(configuration: &Path) -> Option<PathBuf> {
     let mut all = running::elsewhere();
-    all.push(config::default_admin_socket());
+    all.push(daemon_config::default_admin_socket());
     let is_meant = |note: GatewayNote| note.config.is_some() && note.is_of(configuration);
     all.into_iter()
         .find(|socket| GatewayNote::read(socket).is_some_and(is_meant))
@@ -95,13 +93,13 @@ pub(super) fn note() -> anyhow::Result<GatewayNote> {
 }
 
 fn choose() -> Result<PathBuf, String> {
-    if !crate::sys::HAS_GATEWAY {
+    if !daemon_base::sys::HAS_GATEWAY {
         let why = "a gateway needs Linux or WSL, and `tollgate protect` guards the servers of your clients without one";
         return Err(why.to_owned());
     }
-    let default = config::default_admin_socket();
+    let default = daemon_config::default_admin_socket();
     let others = running::elsewhere();
-    let is_absent = crate::sys::local_socket::probe(&default).is_err_and(|error| {
+    let is_absent = daemon_base::sys::local_socket::probe(&default).is_err_and(|error| {
         matches!(
             error.kind(),
             ErrorKind::NotFound | ErrorKind::ConnectionRefused
@@ -114,7 +112,7 @@ fn choose() -> Result<PathBuf, String> {
         return Ok(default);
     }
     // If the folder's own gateway is down, a change that is meant for it must not go to another.
-    if let Ok(local) = config::local(Path::new(DEFAULT_CONFIG))
+    if let Ok(local) = daemon_config::local(Path::new(DEFAULT_CONFIG))
         && let Some(socket) = local.admin_socket
     {
         if let Some(other) = others.first().filter(|_| !running::answers(&socket)) {

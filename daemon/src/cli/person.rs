@@ -1,13 +1,12 @@
 //! `tollgate person` and `tollgate whoami`
 
 use super::{status::Gateway, table::plain};
-use crate::hash::mint_token;
-use crate::{
-    config::{self, is_name},
-    hash::hash_token,
-    tls,
-};
 use anyhow::{Context as _, ensure};
+use daemon_base::{
+    hash::{hash_token, mint_token},
+    net::tls,
+};
+use daemon_config::is_name;
 use proto::admin::people::{GetMe, GetRoles};
 use serde_json::json;
 use std::{path::PathBuf, process::ExitCode};
@@ -109,11 +108,11 @@ fn new(
         token = Some(text);
     }
     if json {
-        super::status::print_json(&json!({ "token": token, "entry": entry }))?;
+        daemon_base::terminal::print_json(&json!({ "token": token, "entry": entry }))?;
         return Ok(ExitCode::SUCCESS);
     }
     eprintln!("# Put this under `admin.people` in the configuration.");
-    eprint!("{}", config::yaml(&[entry]));
+    eprint!("{}", daemon_config::yaml(&[entry]));
     if let Some(token) = token {
         println!("{token}");
     }

@@ -4,7 +4,8 @@ mod draft;
 mod history;
 
 use super::resources::{self, Delete, Destination, List, Show};
-use proto::{admin::control as api, control::Kind};
+use proto::admin::control as api;
+use proto_ledger::control::Kind;
 use std::{path::PathBuf, process::ExitCode};
 
 const PUT_EXAMPLES: &str = "Examples:

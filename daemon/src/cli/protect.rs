@@ -1,5 +1,5 @@
-//! `tollgate protect`: its arguments, its questions and what it prints. [`crate::protect`] plans and
-//! makes the changes.
+//! `tollgate protect`: its arguments, its questions and what it prints. [`daemon_laptop::protect`]
+//! plans and makes the changes.
 
 mod allow;
 mod listing;
@@ -7,12 +7,13 @@ mod status;
 
 pub(super) use status::{outlook_text, protection_text};
 
-use super::{login, status::print_json, table::table, wrap};
-use crate::protect::{
+use super::{login, table::table, wrap};
+use anyhow::{Context as _, ensure};
+use daemon_base::{remark, report, terminal::print_json};
+use daemon_laptop::protect::{
     Plan, Request, ServerRow, State, WrapChecks, clients_without_hook, coverage, outdated_clients,
     real_path, shown,
 };
-use anyhow::{Context as _, ensure};
 use listing::Listing;
 use proto::policy::Posture;
 use serde_json::json;

@@ -1,16 +1,20 @@
 //! A server at a URL of the command line.
 
-use crate::{
+use anyhow::{Context as _, anyhow, ensure};
+use daemon_base::{
+    net::tls,
+    remark,
+    view::{HttpTarget, OAuth, Server},
+};
+use daemon_config::{
+    FileProblem, Sources,
     client_files::{
         clients::App,
         connection::{self, AUTHORITY_VARIABLES, URL_VARIABLE},
     },
-    config::{self, FileProblem, Sources, environment, has_password_in_clear},
-    credentials::user,
-    tls,
-    view::{HttpTarget, OAuth, Server},
+    environment, has_password_in_clear,
 };
-use anyhow::{Context as _, anyhow, ensure};
+use daemon_core::auth::credentials::user;
 use serde_json::json;
 use std::{
     path::{self, Path, PathBuf},
@@ -108,7 +112,11 @@ impl RemoteArgs {
     }
 
     /// A configuration with only this server.
-    pub(super) fn load(&self, url: &str, headers: &[String]) -> anyhow::Result<config::Loaded> {
+    pub(super) fn load(
+        &self,
+        url: &str,
+        headers: &[String],
+    ) -> anyhow::Result<daemon_config::Loaded> {
         self.load_with(url, headers, &environment)
     }
 
@@ -117,7 +125,7 @@ impl RemoteArgs {
         url: &str,
         headers: &[String],
         env: &dyn Fn(&str) -> Option<String>,
-    ) -> anyhow::Result<config::Loaded> {
+    ) -> anyhow::Result<daemon_config::Loaded> {
         ensure!(
             !self.proxy.as_deref().is_some_and(has_password_in_clear),
             "other users can read a command line: write --proxy 'http://user:${{PASSWORD}}@host:port' in single quotes and \
@@ -146,7 +154,7 @@ impl RemoteArgs {
         }
         let text = json!({ "servers": { "server": server } }).to_string();
         let sources = Sources { env, builtin: &[] };
-        config::load_with(&text, Path::new("/"), &sources, 1).map_err(|problems| {
+        daemon_config::load_with(&text, Path::new("/"), &sources, 1).map_err(|problems| {
             let errors = problems.into_iter().filter(FileProblem::is_error);
             let lines: Vec<_> = errors.map(|error| error.problem.message).collect();
             anyhow!(lines.join("\n"))

@@ -1,9 +1,9 @@
 //! `tollgate schema`: the JSON Schemas of the configuration and of the policies' dialects, and the admin API's OpenAPI
 //! document.
 
-use super::status::print;
-use crate::admin::OPENAPI_DOCUMENT;
 use anyhow::Context;
+use daemon_admin::serving::openapi::DOCUMENT as OPENAPI_DOCUMENT;
+use daemon_base::terminal::print;
 use std::{fs, path::PathBuf, process::ExitCode};
 
 pub const EXAMPLES: &str = "Examples:

@@ -1,14 +1,11 @@
 //! `tollgate serve`
 
-use crate::{
-    admin::{running::Starting, stopped_gateways},
-    config::{self, Loaded, watch::Seen},
-    hash, logs,
-    server::{MainThread, Server, Source},
-    settings::Settings,
-    spawner::{Spawner, privileges},
-};
+use crate::server::{MainThread, Server, Source};
 use anyhow::Context;
+use daemon_api::client::{running::Starting, stopped_gateways};
+use daemon_base::{hash, logs, settings::Settings, sys::privileges};
+use daemon_config::{Loaded, watch::Seen};
+use daemon_core::servers::spawner::Spawner;
 use proto::doc::Severity;
 use std::{
     path::{Path, PathBuf},
@@ -19,7 +16,7 @@ use std::{
 #[derive(Debug, clap::Args)]
 pub struct ServeArgs {
     /// The configuration file (YAML or JSON); see "Keys of the configuration" in the manual
-    #[arg(short, long, value_name = "FILE", default_value = super::DEFAULT_CONFIG)]
+    #[arg(short, long, value_name = "FILE", default_value = daemon_config::DEFAULT_CONFIG)]
     config: PathBuf,
     /// Print the configuration with defaults filled in and secrets hidden, and exit
     #[arg(long)]
@@ -35,7 +32,7 @@ pub fn run(args: ServeArgs) -> anyhow::Result<ExitCode> {
         return Ok(ExitCode::from(1));
     };
     if args.print_config {
-        print!("{}", config::print_config(&loaded));
+        print!("{}", daemon_config::print_config(&loaded));
         return Ok(ExitCode::SUCCESS);
     }
     let starting = (loaded.settings.admin.unix.as_deref()).and_then(Starting::announce);
@@ -90,7 +87,7 @@ pub fn run(args: ServeArgs) -> anyhow::Result<ExitCode> {
 
 /// Reads the configuration, or prints its problems.
 fn load(path: &Path) -> Option<(Loaded, Vec<Seen>)> {
-    let config::Attempt { outcome, seen } = config::attempt(path, 1, None);
+    let daemon_config::Attempt { outcome, seen } = daemon_config::attempt(path, 1, None);
     match outcome {
         Ok(loaded) => Some((loaded, seen)),
         Err(problems) => {

@@ -9,8 +9,8 @@ use super::{
     resources::{self, Delete, Destination, List, Show},
     status::Gateway,
 };
-use crate::config::raw::Money;
 use anyhow::{bail, ensure};
+use daemon_config::raw::Money;
 use health::WithHealth;
 use proto::{
     admin::{
@@ -18,9 +18,9 @@ use proto::{
         sentences,
         servers::{HealthList, TestServer},
     },
-    control::Kind,
     doc,
 };
+use proto_ledger::control::Kind;
 use std::{
     collections::HashSet,
     path::{Path, PathBuf},

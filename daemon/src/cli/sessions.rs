@@ -1,10 +1,8 @@
 //! `tollgate sessions`
 
 use super::{status::Gateway, table::table};
-use proto::{
-    admin::{EndSession, GetSessions, Sessions},
-    time::span,
-};
+use proto::admin::{EndSession, GetSessions, Sessions};
+use proto_ledger::time::span;
 use std::process::ExitCode;
 
 pub const EXAMPLES: &str =

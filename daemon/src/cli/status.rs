@@ -1,25 +1,24 @@
 //! `tollgate status` and `tollgate reload`
 
 pub use super::admin_client::Gateway;
-pub(super) use super::admin_client::{print, print_json};
 use super::{
     limits::{lost_text, used_up_text},
     protect::{WRAP_CHECKS, protection_text},
     server::health::{self, WithHealth},
     table::{plain, table},
 };
-use crate::{clock, console::ui::words::counted, control::ReloadState, protect::overview};
-use proto::{
-    admin::{
-        Binding, GetStatus, GetView, NodeStatus, ReachedBound, Reload, Status, View,
-        control::{ClusterView, kind_word},
-        nodes::GetNode,
-        sentences::problem_line,
-        troubles::{DISK_FULL, OLD_NODE, Trouble, TroubleKind},
-    },
-    command::Role,
-    time::span,
+use daemon_admin::control::ReloadState;
+use daemon_base::{clock, remark};
+use daemon_console::ui::words::counted;
+use daemon_laptop::protect::overview;
+use proto::admin::{
+    Binding, GetStatus, GetView, NodeStatus, ReachedBound, Reload, Status, View,
+    control::{ClusterView, kind_word},
+    nodes::GetNode,
+    sentences::problem_line,
+    troubles::{DISK_FULL, OLD_NODE, Trouble, TroubleKind},
 };
+use proto_ledger::{command::Role, time::span};
 use std::{fmt::Display, process::ExitCode};
 
 /// Arguments of `tollgate status`.
@@ -147,7 +146,7 @@ pub(super) fn reload(args: &ReloadArgs) -> anyhow::Result<ExitCode> {
             ),
         });
     let reloaded = reloaded.map_err(|error| match error.downcast_ref() {
-        Some(crate::admin::ClientError::Rejected {
+        Some(daemon_api::client::ClientError::Rejected {
             status: http::StatusCode::UNPROCESSABLE_ENTITY,
             error,
         }) if !ReloadState::is_partial(error) => {

@@ -4,9 +4,12 @@ use super::{
     status::Gateway,
     table::{plain, table},
 };
-use crate::config::units::HumanDuration;
-use proto::admin::GetStatus;
-use proto::admin::stop::{Confirmed, GetStops, PutStop, Resume, Stop, StopScope, Stops};
+use daemon_base::remark;
+use daemon_config::units::HumanDuration;
+use proto::admin::{
+    GetStatus,
+    stop::{Confirmed, GetStops, PutStop, Resume, Stop, StopScope, Stops},
+};
 use std::process::ExitCode;
 
 pub const EXAMPLES: &str = "\

@@ -1,8 +1,8 @@
 //! The grant's token of `connect` and `call`, and the URLs to which it is sent.
 
 use super::LOCAL_ENDPOINTS;
-use crate::config::environment;
 use anyhow::Context as _;
+use daemon_config::environment;
 use std::path::Path;
 use url::Url;
 
@@ -17,7 +17,7 @@ pub(super) fn add_header(
 ) -> anyhow::Result<Option<String>> {
     let is_authorization = |header: &String| header.to_lowercase().starts_with("authorization");
     let token = if let Some(path) = token_file {
-        crate::file::token(path)
+        daemon_base::file::token(path)
             .with_context(|| format!("cannot read the token in {}", path.display()))?
     } else if let Some(token) = environment("TOLLGATE_TOKEN")
         // Other credentials are for another server, which must not see the grant's token.

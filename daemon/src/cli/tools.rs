@@ -1,25 +1,24 @@
 //! `tollgate tools`
 
-use super::DEFAULT_CONFIG;
-use super::{
-    login, protect::outlook_text, remote::RemoteArgs, status::Gateway, table::table, unusable,
-};
-use crate::{
-    admin::ClientError,
+use super::{login, protect::outlook_text, remote::RemoteArgs, status::Gateway, table::table};
+use anyhow::{Context as _, anyhow};
+use daemon_api::client::ClientError;
+use daemon_base::{
     bounds::Bounds,
-    catalog::{Guess, Lister, ToolDefinition},
-    config, logs,
-    protect::overview,
+    logs, remark,
     view::{DefinedIn, Rlimits, RunAs, Server, State, StdioTarget, Transport},
 };
-use anyhow::{Context as _, anyhow};
+use daemon_config::{DEFAULT_CONFIG, unusable};
+use daemon_core::servers::catalog::Lister;
+use daemon_laptop::protect::overview;
 use proto::{
     admin::servers::{GetTools, Tool},
     grant::is_token_shaped,
-    id::ServerName,
     policy::{Posture, outlook::ServerOutlook},
     schema::{Schema, Types},
+    tool_risk::{Guess, ToolDefinition},
 };
+use proto_ledger::id::ServerName;
 use serde_json::Value;
 use std::{
     path::{Path, PathBuf},
@@ -121,11 +120,11 @@ pub fn run(args: &ToolsArgs) -> anyhow::Result<ExitCode> {
         if is_gateway_url {
             all["note"] = format!("these risks are not the gateway's: {SEE_ENFORCED}").into();
         }
-        super::status::print_json(&all)?;
+        daemon_base::terminal::print_json(&all)?;
         return Ok(ExitCode::SUCCESS);
     }
     if let Some(outlook) = outlook {
-        super::status::print(outlook_text(outlook).as_bytes())?;
+        daemon_base::terminal::print(outlook_text(outlook).as_bytes())?;
         return Ok(ExitCode::SUCCESS);
     }
     let row = |(tool, guess): (ToolDefinition, Guess)| {
@@ -251,7 +250,7 @@ impl ToolsArgs {
             );
             (Some(socket), missing)
         } else {
-            let loaded = config::load(path, 1).map_err(unusable)?;
+            let loaded = daemon_config::load(path, 1).map_err(unusable)?;
             let view = &loaded.view;
             if let Some(server) = view.servers.get(name) {
                 let socket = loaded

@@ -1,12 +1,11 @@
 //! `tollgate usage`: calls, denials, failures and cost, from the totals of each day.
 
 use super::{
-    admin_client::print,
     status::Gateway,
     table::{plain, table},
 };
-use crate::admin::usage::csv;
 use clap::builder::NonEmptyStringValueParser as NonEmpty;
+use daemon_base::{remark, terminal::print};
 use proto::admin::usage::{GetTotals, ROWS_MAX, Sums, Totals};
 use std::process::ExitCode;
 
@@ -72,7 +71,7 @@ pub fn run(args: UsageArgs) -> anyhow::Result<ExitCode> {
         limit: args.limit.or(is_table.then_some(TABLE_ROWS)),
     })?;
     if args.csv {
-        print(&csv(&totals))?;
+        print(&daemon_api::csv::of_totals(&totals))?;
     } else {
         args.gateway.print(&totals, text)?;
     }

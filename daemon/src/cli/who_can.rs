@@ -1,13 +1,12 @@
 //! `tollgate auth who-can`
 
 use super::{
-    admin_client::print,
     status::Gateway,
     table::{plain, table},
 };
-use crate::admin::access::csv;
 use anyhow::ensure;
 use clap::builder::NonEmptyStringValueParser as NonEmpty;
+use daemon_base::{remark, terminal::print};
 use proto::admin::access::{AccessList, CallerKind, GetAccess, ServerGrants};
 use std::process::ExitCode;
 
@@ -42,7 +41,7 @@ pub(super) fn run(gateway: &Gateway, args: WhoCan) -> anyhow::Result<ExitCode> {
         tool: args.tool,
     })?;
     if args.csv {
-        print(&csv(&list))?;
+        print(&daemon_api::csv::of_access(&list))?;
     } else {
         gateway.print(&list, text)?;
     }

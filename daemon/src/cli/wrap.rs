@@ -4,21 +4,25 @@ mod headers;
 mod policy_file;
 
 use super::{login::SignInArgs, remote::RemoteArgs};
-use crate::{
-    audit::DirectoryTrail,
-    client_files::hooks::Rivalry,
-    config::{environment, given_secrets, inline_secrets, units::HumanDuration},
-    hash::fingerprint,
-    pins::PinStore,
-    protect::{
-        ProtectedArgs, ProtectedServer, has_rival,
-        wraps::{default_states, policy::PolicyInUse},
-    },
-    view::{ApprovalSettings, PinMode, ServerRules},
-    wrap::{self, RuleSetup, Setup, WrappedServer},
-};
 use anyhow::{Context as _, anyhow};
 use clap::{Args as _, FromArgMatches as _, builder::NonEmptyStringValueParser};
+use daemon_base::{
+    audit::DirectoryTrail,
+    hash::fingerprint,
+    remark,
+    view::{ApprovalSettings, PinMode, ServerRules},
+};
+use daemon_config::{
+    client_files::hooks::Rivalry, environment, given_secrets, inline_secrets, units::HumanDuration,
+};
+use daemon_core::{
+    front::wrap::{self, RuleSetup, Setup, WrappedServer},
+    state::pins::PinStore,
+};
+use daemon_laptop::protect::{
+    ProtectedArgs, ProtectedServer, has_rival,
+    wraps::{default_states, policy::PolicyInUse},
+};
 use std::{
     env,
     ffi::OsString,
@@ -53,7 +57,7 @@ pub struct WrapArgs {
     #[arg(long, value_name = "DURATION")]
     hold: Option<HumanDuration>,
     /// As --hold, but every client then gets a plain result; for frameworks that cannot repeat a call
-    #[arg(long, value_name = "DURATION", conflicts_with = "hold", value_parser = crate::config::units::hold_max)]
+    #[arg(long, value_name = "DURATION", conflicts_with = "hold", value_parser = daemon_config::units::hold_max)]
     hold_max: Option<HumanDuration>,
     /// Whether calls are recorded in the state directory, for `tollgate audit --wrap`
     #[arg(long, value_name = "WHEN", default_value = "auto")]
@@ -178,7 +182,7 @@ pub(super) fn check_words(words: &[String]) -> anyhow::Result<()> {
 fn is_bare_script(program: &Path) -> bool {
     let is_executable = program
         .metadata()
-        .is_ok_and(|about| about.is_file() && platform::sys::mode_of(&about) & 0o111 != 0);
+        .is_ok_and(|about| about.is_file() && cluster_platform::sys::mode_of(&about) & 0o111 != 0);
     let mut head = Vec::new();
     program.components().count() > 1
         && is_executable
@@ -270,7 +274,7 @@ fn server_identity(args: &WrapArgs) -> (String, String) {
     let label = args
         .upstream
         .as_deref()
-        .map_or(command, crate::config::without_secrets);
+        .map_or(command, daemon_config::without_secrets);
     (
         format!(
             "{all:?}{}",

@@ -2,11 +2,12 @@
 //!
 //! The names of the files say when each was made, so a restart neither repeats nor skips one.
 
-use crate::{
-    clock, metrics::Metrics, seal::secret::SecretKeys, settings::BackupSchedule,
-    state_file::make_private, usage::Copies, view::ActiveView,
-};
 use cluster::{handle::Handle, snapshot_file::Attachments};
+use daemon_base::{
+    clock, metrics::Metrics, seal::secret::SecretKeys, settings::BackupSchedule,
+    state_file::make_private, view::ActiveView,
+};
+use daemon_core::state::usage::Copies;
 use jiff::{Timestamp, civil::DateTime, tz::TimeZone};
 use std::{fs, io, path::PathBuf, sync::Arc, time::Duration};
 use tokio::{task::spawn_blocking, time::sleep};
@@ -54,7 +55,7 @@ async fn make_if_due(
     }
     // An outdated state must not pass for the newest backup, and push a better one out.
     handle.catch_up().await.map_err(|own| {
-        let time = proto::time::rfc3339(own.state_ms);
+        let time = proto_ledger::time::rfc3339(own.state_ms);
         io::Error::other(format!(
             "this node is out of touch with its cluster, and has the state of {time}"
         ))

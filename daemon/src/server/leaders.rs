@@ -1,7 +1,7 @@
 //! One line in the log for each change of the cluster's leader.
 
-use crate::clock;
 use cluster::handle::Handle;
+use daemon_base::clock;
 use std::time::Duration;
 
 /// How often a node looks who leads. Leaders change less often.

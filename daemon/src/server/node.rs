@@ -1,13 +1,13 @@
 //! The node of the cluster behind this gateway: opened before anything is counted, closed after everything is settled.
 
-use crate::{
+use anyhow::{Context, ensure};
+use cluster::handle::{self, Handle};
+use daemon_base::{
     clock, file,
     metrics::Metrics,
     settings::{JoinToken, Settings},
 };
-use anyhow::{Context, ensure};
-use cluster::handle::{self, Handle};
-use proto::{command::Role, limit::ledger::Bounds};
+use proto_ledger::{command::Role, limit::ledger::Bounds};
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 /// Longest pause between questions whether the control plane known here is still the newest.

@@ -1,14 +1,14 @@
 //! Metrics of the cluster, updated now and then, so that no request does it.
 
-use crate::{
-    clock,
-    metrics::{LedFigures, Ledger, LedgerFigures, MemberFigures, VoterFigures},
-};
 use cluster::{
     handle::{Handle, KnownMember, LocalStatus},
     transport::Stats,
 };
-use proto::command::Role;
+use daemon_base::{
+    clock,
+    metrics::{LedFigures, Ledger, LedgerFigures, MemberFigures, VoterFigures},
+};
+use proto_ledger::command::Role;
 use std::time::Duration;
 
 const EVERY: Duration = Duration::from_secs(2);

@@ -1,8 +1,9 @@
 //! What the main thread does while a gateway serves: it sweeps, and waits for a reason to end.
 
 use super::{EndCause, Gateway, SWEEP, Signal, Tasks, allocator, signals::Signals};
-use crate::{clock, control::ViewRequest};
 use anyhow::Context as _;
+use daemon_admin::control::ViewRequest;
+use daemon_base::clock;
 use tokio::sync::{mpsc, oneshot, watch};
 
 impl Gateway {

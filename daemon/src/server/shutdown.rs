@@ -13,10 +13,8 @@
 //!    audit records written, commands stopped and unspent leases returned. The cluster gets two
 //!    seconds to store the last pins and marks.
 
-use crate::{
-    bounds::Bounds, clock, downstream::Connections, drain::Phase, gateway::SharedState,
-    settings::Settings,
-};
+use daemon_base::{bounds::Bounds, clock, drain::Phase, settings::Settings};
+use daemon_core::{front::downstream::Connections, gateway::SharedState};
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 

@@ -1,6 +1,6 @@
 //! The signals that a gateway obeys, from its first moment on.
 
-use crate::{
+use daemon_base::{
     sys::guarded_child::{EndSignal, EndSignals},
     tasks::spawn,
 };

@@ -1,6 +1,6 @@
 //! The sockets that workers accept on.
 
-use crate::sys::sockets::BALANCES_PORTS;
+use daemon_base::sys::sockets::BALANCES_PORTS;
 use std::{
     io,
     net::{SocketAddr, TcpListener},
@@ -35,7 +35,7 @@ pub(super) fn bind(address: SocketAddr, runtimes: usize) -> anyhow::Result<Vec<T
     (0..runtimes)
         .map(|_| {
             let socket = open()?;
-            crate::sys::share_port(&socket)?;
+            daemon_base::sys::share_port(&socket)?;
             Ok(listen(socket, &bound)?)
         })
         .collect()
@@ -43,7 +43,7 @@ pub(super) fn bind(address: SocketAddr, runtimes: usize) -> anyhow::Result<Vec<T
 
 /// The URL at which a browser on this machine reaches the endpoints without TLS, if there is one.
 pub(super) fn local_url(
-    listeners: &[crate::settings::Listener],
+    listeners: &[daemon_base::settings::Listener],
     bound: &[SocketAddr],
 ) -> Option<String> {
     let mut all = listeners.iter().zip(bound);

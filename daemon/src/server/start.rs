@@ -4,24 +4,26 @@ use super::{
     Gateway, SWEEP, Sockets, Tasks, allocator, backups, leaders, observe, sweeps, warnings,
     withdrawals,
 };
-use crate::{
-    admin, approvals, clock,
-    config::{
-        self,
-        watch::{Seen, Watcher},
-    },
-    console::Console,
+use cluster_platform::thread::{self, Thread};
+use daemon_admin::{
     control::{ReloadState, ViewManager, ViewRequest},
-    downstream::{self, Connections},
-    drain::{Drain, Phase},
-    figures::Sampler,
-    gateway::{self, SharedState, Worker},
-    http_client,
-    tasks::{spawn, spawn_local},
-    upstream::Upstreams,
+    reports::sampler::Sampler,
 };
-use platform::thread::{self, Thread};
-use proto::{command::Role, limit::HashKey};
+use daemon_base::{
+    clock,
+    drain::{Drain, Phase},
+    net::http_client,
+    tasks::{spawn, spawn_local},
+};
+use daemon_config::watch::{Seen, Watcher};
+use daemon_console::Console;
+use daemon_core::{
+    front::downstream::{self, Connections},
+    gateway::{self, SharedState, Worker},
+    rules::approvals,
+    servers::upstream::Upstreams,
+};
+use proto_ledger::{command::Role, limit::HashKey};
 use std::{path::PathBuf, rc::Rc, sync::Arc, time::Duration};
 use tokio::sync::mpsc;
 
@@ -38,10 +40,13 @@ impl Gateway {
     }
 
     /// Opens the sockets of the admin API, and tells commands which configuration runs there.
-    pub(super) fn open_admin(&self, config: Option<PathBuf>) -> anyhow::Result<admin::Listeners> {
-        let listeners = admin::Listeners::open(&self.settings.admin)?;
+    pub(super) fn open_admin(
+        &self,
+        config: Option<PathBuf>,
+    ) -> anyhow::Result<daemon_admin::serving::listen::Listeners> {
+        let listeners = daemon_admin::serving::listen::Listeners::open(&self.settings.admin)?;
         let url = self.shared.credentials.listener.get().cloned();
-        let note = admin::running::GatewayNote { config, url };
+        let note = daemon_api::client::running::GatewayNote { config, url };
         if let Some(socket) = self.settings.admin.unix.as_deref()
             && let Err(error) = note.write(socket)
         {
@@ -53,7 +58,7 @@ impl Gateway {
     pub(super) fn start_admin(
         &self,
         tasks: &mut Tasks,
-        listeners: admin::Listeners,
+        listeners: daemon_admin::serving::listen::Listeners,
         console: Arc<Console>,
         view_requests: mpsc::Sender<ViewRequest>,
         reload_state: Arc<ReloadState>,
@@ -62,12 +67,12 @@ impl Gateway {
         let sampler = Sampler::new(shared.metrics.clone(), shared.views.clone());
         spawn_local(sampler.clone().run());
         let calling = shared.clone();
-        let state = Arc::new(admin::AdminState {
+        let state = Arc::new(daemon_admin::AdminState {
             is_alone: self.settings.cluster.is_alone(),
             call_tool: Some(Box::new(move |token, server, call| {
                 gateway::call_once(calling.clone(), token, server, call)
             })),
-            roster: admin::Roster::default(),
+            roster: daemon_admin::people::roster::Roster::default(),
             marks: shared.marks.clone(),
             pins: shared.pins.clone(),
             outages: shared.outages.clone(),
@@ -84,9 +89,11 @@ impl Gateway {
             approvals: shared.approvals.clone(),
             peers: shared.peers.clone(),
             metrics: shared.metrics.clone(),
-            digests: admin::Digests::new(HashKey(self.settings.secret.key.0)),
-            figures: admin::FleetFigures::new(sampler),
-            servers: admin::Servers::new(shared.stdio.clone()),
+            digests: daemon_admin::nodes::digests::Digests::new(HashKey(
+                self.settings.secret.key.0,
+            )),
+            figures: daemon_admin::reports::figures::FleetFigures::new(sampler),
+            servers: daemon_admin::servers::health::Servers::new(shared.stdio.clone()),
             manager: view_requests,
             reload_state,
             pages: Some(console),
@@ -96,12 +103,18 @@ impl Gateway {
             catalog: shared.catalog.clone(),
             credentials: shared.credentials.clone(),
         });
-        spawn_local(admin::leftovers::watch(state.clone()));
-        spawn_local(admin::sign_ins::follow_revocations(state.clone()));
-        spawn_local(admin::file_ends::store(state.clone()));
-        spawn_local(admin::nodes::export_digest(state.clone()));
-        spawn_local(admin::figures::watch_failures(state.clone()));
-        spawn_local(admin::troubles::export(state.clone()));
+        spawn_local(daemon_admin::documents::leftovers::watch(state.clone()));
+        spawn_local(daemon_admin::people::sign_ins::follow_revocations(
+            state.clone(),
+        ));
+        spawn_local(daemon_admin::documents::file_ends::store(state.clone()));
+        spawn_local(daemon_admin::nodes::comparison::export_digest(
+            state.clone(),
+        ));
+        spawn_local(daemon_admin::reports::figures::watch_failures(
+            state.clone(),
+        ));
+        spawn_local(daemon_admin::nodes::troubles::export(state.clone()));
         tasks.admin = Some(spawn_local(
             listeners.serve(state, tasks.admin_stop.subscribe()),
         ));
@@ -140,7 +153,7 @@ impl Gateway {
             .extend(keeping.map(|task| task.abort_handle()));
         let identities = shared.identities.clone();
         spawn_local(sweeps::run(handle.clone(), shared.clone()));
-        let noting = admin::ended::note_running(
+        let noting = daemon_admin::nodes::ended::note_running(
             shared.peers.clone(),
             shared.views.clone(),
             shared.freshness.clone(),
@@ -242,6 +255,8 @@ fn start_watching(
     };
     let (list, lists) = mpsc::channel(4);
     let watcher = Watcher::new(seen);
-    spawn_local(config::watch::watch(watcher, interval, changed, lists));
+    spawn_local(daemon_config::watch::watch(
+        watcher, interval, changed, lists,
+    ));
     (changes, Some(list))
 }

@@ -1,9 +1,9 @@
 //! Ends a gateway in order: first its calls, then what they have used, and last its node.
 
 use super::{EndCause, Gateway, Tasks, notify, shutdown, signals::Signals};
-use crate::{admin, clock};
 use cluster::handle::{Failure, Stop};
-use platform::thread::Thread;
+use cluster_platform::thread::Thread;
+use daemon_base::clock;
 use std::{process::ExitCode, sync::atomic::Ordering::Relaxed, time::Duration};
 use tokio::time::{sleep, timeout};
 
@@ -28,8 +28,10 @@ impl Gateway {
             tasks.end().await;
             // After a failure the cluster takes no tokens any more.
             if !matches!(cause, EndCause::Failed(_)) {
-                admin::ended::note_end(&self.shared.peers).await;
-                let _ = tokio::task::spawn_blocking(crate::credentials::wait_for_renewals).await;
+                daemon_admin::nodes::ended::note_end(&self.shared.peers).await;
+                let _ =
+                    tokio::task::spawn_blocking(daemon_core::auth::credentials::wait_for_renewals)
+                        .await;
             }
             self.handle.shutdown().await;
             tracing::info!("ended");

@@ -1,7 +1,7 @@
 //! Deletes from the ledger the names and sign-ins that have expired. Only the leader does.
 
-use crate::gateway::SharedState;
 use cluster::handle::Handle;
+use daemon_core::gateway::SharedState;
 use std::{sync::Arc, time::Duration};
 
 const PAUSE: Duration = Duration::from_secs(600);

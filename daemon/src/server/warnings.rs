@@ -1,6 +1,7 @@
 //! Logs what the lists of the servers show to be wrong in the view, each warning once.
 
-use crate::{admin, clock, gateway::SharedState};
+use daemon_base::clock;
+use daemon_core::gateway::SharedState;
 use std::{sync::Arc, time::Duration};
 
 /// Looks again after every pause. The work grows with the servers' lists, so it stays off the thread that activates views.
@@ -17,7 +18,7 @@ pub(super) async fn log(shared: Arc<SharedState>, pause: Duration) {
 /// The warnings that were logged, and the view and the tools that they are about.
 #[derive(Default)]
 struct Warned {
-    about: (u64, admin::ToolNames),
+    about: (u64, daemon_admin::documents::warnings::ToolNames),
     warnings: Vec<String>,
 }
 
@@ -30,7 +31,8 @@ impl Warned {
         if about == self.about {
             return self;
         }
-        let warnings = admin::warnings(&view, &about.1, &shared.catalog);
+        let warnings =
+            daemon_admin::documents::warnings::warnings(&view, &about.1, &shared.catalog);
         for warning in warnings.iter().filter(|new| !self.warnings.contains(new)) {
             tracing::warn!("{}", proto::printable::line(warning));
         }

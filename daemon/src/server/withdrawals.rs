@@ -1,14 +1,12 @@
 //! Keeps in the data directory when operators' proofs and grants were withdrawn, so that a restart revives no session.
 //! The same file has the names of the accounts that revocations are compared with.
 
-use crate::{
+use daemon_base::{
     state_file::StateFile,
     view::{ActiveView, RESTORED},
 };
-use proto::{
-    control::{Control, Kind},
-    identity::Claims,
-};
+use proto::identity::Claims;
+use proto_ledger::control::{Control, Kind};
 use serde::{Deserialize, Serialize};
 use std::{
     collections::{HashMap, HashSet},

@@ -1,8 +1,8 @@
 //! Calls that are charged more or less than one unit.
 
+use daemon_tests_support::*;
 use serde_json::json;
 use std::time::Duration;
-use support::*;
 
 #[test]
 fn the_last_call_that_fits_is_admitted_although_the_node_holds_only_a_part_of_its_amount() {

@@ -1,8 +1,8 @@
 //! Calls: denials in the specified words, limits to the exact call, refunds, two grants that do not touch each other.
 
+use daemon_tests_support::*;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
-use support::*;
 
 fn limited(max: u64, refund: &[&str]) -> Value {
     json!({ "version": "1", "default": "deny", "hide": ["delete_account"], "tools": {

@@ -1,9 +1,11 @@
 //! One table of cases for every way in: policy, message and reply lead to the same verdict, charge and text.
 
+use daemon_tests_support::{
+    piped::denial,
+    ways::{Agent, World},
+};
+use loadtest_server::{Fault, Running};
 use serde_json::{Value, json};
-use support::piped::denial;
-use support::ways::{Agent, World};
-use test_server::{Fault, Running};
 
 /// What must become of a message.
 #[derive(Clone, Copy, Debug, PartialEq)]

@@ -1,8 +1,8 @@
 //! `tollgate demo` does what it prints.
 
+use daemon_tests_support::{eventually, setups::demo::Demo};
 use serde_json::json;
 use std::{ffi::OsStr, os::unix::fs::PermissionsExt as _, path::Path};
-use support::{eventually, setups::demo::Demo};
 
 #[test]
 fn the_grants_file_holds_the_tokens_that_were_printed_for_its_owner_alone() {

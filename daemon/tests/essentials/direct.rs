@@ -1,15 +1,15 @@
 //! What works between a client and a server directly, and must work through the gateway.
 
+use daemon_tests_support::{
+    calls::allow,
+    scripted::{http, raw_server},
+    *,
+};
 use serde_json::{Value, json};
 use std::{
     io::{BufReader, Write},
     net::{SocketAddr, TcpListener},
     time::Duration,
-};
-use support::{
-    calls::allow,
-    scripted::{http, raw_server},
-    *,
 };
 
 fn before(server: SocketAddr, token: &Token, policy: &str) -> Gate {

@@ -1,7 +1,7 @@
 //! Tokens: who is let in, and what of them travels.
 
+use daemon_tests_support::*;
 use serde_json::json;
-use support::*;
 
 fn allow() -> String {
     inline(

@@ -1,13 +1,13 @@
 //! One endpoint for several servers (docs/src/endpoints.md).
 
-use serde_json::{Value, json};
-use std::sync::Arc;
-use support::{
+use daemon_tests_support::{
     calls::{Open, askable, config, names, only, text},
     setups::merged::with_tools,
     *,
 };
-use test_server::Eras;
+use loadtest_server::Eras;
+use serde_json::{Value, json};
+use std::sync::Arc;
 
 #[test]
 fn a_tool_has_one_policy_and_one_counter_whichever_way_it_is_reached() {

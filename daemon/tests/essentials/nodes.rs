@@ -1,5 +1,12 @@
 //! Sessions on any node (docs/src/protocol.md#sessions).
 
+use daemon_tests_support::{
+    calls::{command, config, text},
+    nodes::RESTARTED,
+    scripted::{Scripted, reply},
+    setups::room::rest,
+    *,
+};
 use serde_json::json;
 use std::{
     io::Write,
@@ -7,13 +14,6 @@ use std::{
         Arc,
         atomic::{AtomicUsize, Ordering::Relaxed},
     },
-};
-use support::{
-    calls::{command, config, text},
-    nodes::RESTARTED,
-    scripted::{Scripted, reply},
-    setups::room::rest,
-    *,
 };
 
 #[test]

@@ -1,12 +1,12 @@
 //! What operators learn and change about quota that no running node can account for.
 
-use serde_json::{Value, json};
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use support::{
+use daemon_tests_support::{
     nodes::Node,
     setups::quota::{MAX, policy, shown},
     *,
 };
+use serde_json::{Value, json};
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 #[test]
 fn windows_that_a_recovery_used_up_are_shown_and_opened_before_the_first_call() {

@@ -5,5 +5,6 @@
 //!
 //! `cargo install` and the packages select the daemon by name, and so get none of them.
 
-// Cargo would otherwise warn that this dependency is unused.
+// Cargo would otherwise warn that these dependencies are unused.
 use cluster as _;
+use daemon_base as _;

@@ -1,5 +1,6 @@
 //! Clients that leave before their reply: what a limit of calls in flight counts is what runs at the server.
 
+use daemon_tests_support::{scripted::read_message, *};
 use serde_json::{Value, json};
 use std::{
     io::{BufReader, Write},
@@ -10,7 +11,6 @@ use std::{
     },
     time::Duration,
 };
-use support::{scripted::read_message, *};
 
 /// How long the server works on a call, whether anybody waits or not.
 const WORK: Duration = Duration::from_millis(400);

@@ -1,8 +1,8 @@
 //! Access sets, grants from a table, and revoking by label.
 
+use daemon_tests_support::*;
 use serde_json::json;
 use std::process::Output;
-use support::*;
 
 const POLICIES: &str = "policies:
   open: { inline: { version: '1', default: allow, tools: {} } }

@@ -1,12 +1,12 @@
 //! A tool that has turned harmful does not run under a posture or a pin once its server has said so.
 
-use serde_json::{Value, json};
-use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
-use support::{
+use daemon_tests_support::{
     calls::config,
     played::{Asked, Played, played},
     *,
 };
+use serde_json::{Value, json};
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 /// A command whose tool changes with its first call.
 const COMMAND: &str = r#"

@@ -1,5 +1,7 @@
 //! `tollgate apply` (docs/src/grants.md#a-folder-in-git).
 
+use daemon_tests_support::*;
+use loadtest_server::Running;
 use serde_json::{Value, json};
 use std::{
     fs,
@@ -7,9 +9,7 @@ use std::{
     process::{Output, Stdio},
     sync::atomic::Ordering::Relaxed,
 };
-use support::*;
 use tempfile::TempDir;
-use test_server::Running;
 
 const POLICY: &str = "version: \"1\"\ndefault: deny\ntools: { echo: {} }\n";
 const GRANT: &str = "servers: { s: p }\n";

@@ -1,14 +1,14 @@
 //! An approval means what its approver saw, and lasts no longer than what it was given for (docs/src/approvals.md).
 
 use crate::held_calls::Setup;
-use serde_json::json;
-use support::{
+use daemon_tests_support::{
     Simulation, ask,
     calls::{Open, askable, text},
     eventually,
     setups::held_calls::{always, files, state},
     told, upstream,
 };
+use serde_json::json;
 
 #[test]
 fn an_approval_does_not_follow_its_server_to_another_address() {
@@ -60,7 +60,7 @@ fn a_held_call_ends_with_its_grant_and_leaves_the_list() {
     setup
         .gate
         .rewrite(&files(&setup.server.url(), &always(), &[], "1m"));
-    support::operator::reload(&setup.gate);
+    daemon_tests_support::operator::reload(&setup.gate);
     assert!(call.join().unwrap().message()["error"].is_object());
     eventually("nobody is asked", || setup.approver.open().is_empty());
 }

@@ -1,9 +1,7 @@
 //! An approval covers all that the server acts on, and ends when the rules deny its call
 //! (docs/src/approvals.md).
 
-use rustix::process::Signal;
-use serde_json::{Value, json};
-use support::{
+use daemon_tests_support::{
     approver::Approver,
     calls::text,
     dashboard::Tab,
@@ -19,7 +17,9 @@ use support::{
     },
     *,
 };
-use test_server::Running;
+use loadtest_server::Running;
+use rustix::process::Signal;
+use serde_json::{Value, json};
 
 struct Desk {
     server: Running,

@@ -1,15 +1,15 @@
 //! What a client with a grant tries in order to harm the others.
 
+use daemon_tests_support::{
+    calls::allow,
+    scripted::{http, raw_server, read_message},
+    *,
+};
 use serde_json::json;
 use std::{
     io::{BufReader, Write},
     net::{SocketAddr, TcpListener},
     time::Duration,
-};
-use support::{
-    calls::allow,
-    scripted::{http, raw_server, read_message},
-    *,
 };
 
 #[test]

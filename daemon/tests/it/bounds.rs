@@ -1,11 +1,11 @@
 //! Every bound at its edge: one less passes, one more is told so.
 
+use daemon_tests_support::{calls::allow, setups::room::rest, *};
 use serde_json::json;
 use std::{
     io::{BufReader, Read, Write},
     time::Duration,
 };
-use support::{calls::allow, setups::room::rest, *};
 
 #[test]
 fn a_body_at_the_bound_passes_and_one_byte_more_is_413() {

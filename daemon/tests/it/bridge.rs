@@ -1,13 +1,13 @@
 //! Clients and servers of different eras (docs/src/protocol.md#the-bridge), where more matters than that it works: `tests/interop` has the
 //! official clients for that.
 
-use serde_json::{Value, json};
-use support::{
+use daemon_tests_support::{
     Client, Gate, Reply,
     calls::{Open, askable, command, config, only, respond, text},
     eventually, new_token,
 };
-use test_server::{Eras, Outcome, Running};
+use loadtest_server::{Eras, Outcome, Running};
+use serde_json::{Value, json};
 
 /// The headers and the body of a Modern call by a client that can be asked.
 fn modern(params: &Value) -> ([(&str, &str); 3], String) {

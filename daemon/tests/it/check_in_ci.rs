@@ -1,13 +1,13 @@
 //! `tollgate check` without a gateway or its secrets, and `--live`
 //! (docs/src/policies.md#checking-a-policy).
 
-use serde_json::json;
-use support::{
+use daemon_tests_support::{
     Gate, ask, new_token,
     played::played,
     setups::{import::Project, rules::config},
     told, tollgate_binary,
 };
+use serde_json::json;
 
 const GUARDED: &str = "version: '1'\ndefault: deny\ntools: { get: {}, merge: { approve: [{}] } }\n";
 const OPEN: &str = "version: '1'\ndefault: deny\ntools: { get: {}, merge: {} }\n";

@@ -1,9 +1,9 @@
 //! The commands, run as an operator runs them, against a running gateway.
 
 use crate::operate::replace;
+use daemon_tests_support::{operator::out, *};
 use serde_json::{Value, json};
 use std::os::unix::fs::PermissionsExt as _;
-use support::{operator::out, *};
 
 fn limited(max: u64) -> String {
     let limits = json!([{ "counter": "c", "window": "day", "max": max, "scope": "grant" }]);

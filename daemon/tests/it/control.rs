@@ -1,12 +1,12 @@
 //! Grants, policies and servers of the cluster, as an operator puts them and a client uses them.
 
+use daemon_tests_support::*;
 use serde_json::{Value, json};
 use std::{
     io::{BufReader, Write as _},
     process::Output,
     time::Duration,
 };
-use support::*;
 use tempfile::TempDir;
 
 const POLICY: &str = "version: \"1\"\ndefault: deny\ntools: { echo: {}, slow: {} }\n";
@@ -241,7 +241,7 @@ fn a_change_that_would_make_no_good_view_is_refused_with_what_to_do() {
     gate.rewrite(&format!(
         "{files}cluster: {{ commands_from_cluster: true }}\n"
     ));
-    let reloaded = support::told(&support::ask(&gate, &["reload"]));
+    let reloaded = daemon_tests_support::told(&daemon_tests_support::ask(&gate, &["reload"]));
     assert!(reloaded.contains("RESTART IS NEEDED"), "{reloaded}");
     let command = refused(&gate, &["server", "put", "t", path]);
     assert!(

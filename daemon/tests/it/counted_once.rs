@@ -1,14 +1,14 @@
 //! A call is counted once and for as long as it runs, and what is a grant's stays its own, in every era and spelling.
 
-use serde_json::{Value, json};
-use support::{
+use daemon_tests_support::{
     calls::{config, only, text},
     piped::denial,
     setups::counted_once::{CAPABILITIES, answering, modern_agents, paying},
     ways::World,
     *,
 };
-use test_server::Eras;
+use loadtest_server::Eras;
+use serde_json::{Value, json};
 const TASKS: &str = "io.modelcontextprotocol/tasks";
 
 #[test]

@@ -6,10 +6,13 @@
 //!
 //! A second server lists the same for all, so that operators must be shown what judges each call.
 
-use proto::{
-    admin::servers::{GetTools, Risk, Tool},
-    rng,
+use daemon_tests_support::{
+    calls::config,
+    played::{Asked, Played, played},
+    *,
 };
+use proto::admin::servers::{GetTools, Risk, Tool};
+use proto_ledger::rng;
 use serde_json::{Value, json};
 use std::{
     sync::{
@@ -17,11 +20,6 @@ use std::{
         atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
     },
     time::Duration,
-};
-use support::{
-    calls::config,
-    played::{Asked, Played, played},
-    *,
 };
 
 const STEPS: usize = 70;

@@ -1,24 +1,22 @@
 //! The classes that `tools` and `policy draft` give (docs/src/policies.md). The expected classes are model-labelled.
 
-use daemon::{
-    catalog::{
-        Guess,
-        ToolClass::{self, *},
-        ToolDefinition, risk_of,
-    },
-    policy_form::draft::{Dialect, draft, draft_of_posture},
-};
-use proto::{
-    doc::Severity,
-    policy::{Posture, Risk},
-    trial::{Circumstances, Trial, trial},
-};
-use serde_json::{Value, json};
-use support::{
+use daemon_config::policy_form::draft::{Dialect, draft, draft_of_posture};
+use daemon_tests_support::{
     program,
     scripted::{Scripted, reply},
     tollgate_binary,
 };
+use proto::{
+    doc::Severity,
+    policy::{Posture, Risk},
+    tool_risk::{
+        Guess,
+        ToolClass::{self, *},
+        ToolDefinition, risk_of,
+    },
+    trial::{Circumstances, Trial, trial},
+};
+use serde_json::{Value, json};
 
 fn class(name: &str, description: &str, arguments: &Value, hints: &Value) -> ToolClass {
     ToolClass::of(&ToolDefinition {

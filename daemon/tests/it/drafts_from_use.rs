@@ -1,16 +1,14 @@
 //! `policy draft --from-audit`, and Draft from use in the dashboard (docs/src/policies.md).
 
 use crate::policy_editor::{EDIT, Screen, before, put};
-use daemon::policy_form::{Action, PolicySection, recorded_use::RecordedUse};
-use proto::{
-    admin::{
-        Unheard,
-        trail::{AuditLine, AuditPage, Reach},
-    },
-    time::rfc3339,
+use daemon_config::policy_form::{Action, PolicySection, recorded_use::RecordedUse};
+use daemon_tests_support::{Token, ask, played::played, setups::policy_form::read, told};
+use proto::admin::{
+    Unheard,
+    trail::{AuditLine, AuditPage, Reach},
 };
+use proto_ledger::time::rfc3339;
 use serde_json::{Value, json};
-use support::{Token, ask, played::played, setups::policy_form::read, told};
 
 /// The start of a day.
 const START_MS: u64 = 20_000 * 86_400_000;

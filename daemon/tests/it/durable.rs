@@ -3,13 +3,13 @@
 mod backed_up_keys;
 mod lost_disk;
 
-use rustix::process::Signal;
-use serde_json::json;
-use support::{
+use daemon_tests_support::{
     Gate, Token, inline, new_token,
     setups::durable::{MAX, call, policy},
     upstream,
 };
+use rustix::process::Signal;
+use serde_json::json;
 
 /// Calls until it is denied; how many were admitted.
 fn drain(gate: &Gate, token: &Token) -> u64 {
@@ -65,7 +65,7 @@ fn a_backup_leaves_the_files_beside_it_alone() {
     for other in &others {
         std::fs::write(other, "mine").unwrap();
     }
-    let output = support::ask(
+    let output = daemon_tests_support::ask(
         &gate,
         &[
             "cluster",

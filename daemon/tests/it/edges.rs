@@ -1,15 +1,15 @@
 //! Bounds on how many, each at its edge: what fits passes, one more is told so, and what ends makes room.
 
+use daemon_tests_support::{
+    calls::{allow, call_on},
+    *,
+};
+use loadtest_server::{Options, Reply as ReplyForm, Upstream};
 use serde_json::json;
 use std::{
     io::{BufReader, Write},
     net::{SocketAddr, TcpStream},
 };
-use support::{
-    calls::{allow, call_on},
-    *,
-};
-use test_server::{Options, Reply as ReplyForm, Upstream};
 
 /// A policy that lets everything be called but hides one tool, so that lists must be held and filtered.
 fn hides_one() -> String {
@@ -41,7 +41,7 @@ fn stdio(more: &str) -> String {
 }
 
 /// Runs `check` while these clients have a slow call each in flight.
-fn while_busy(upstream: &test_server::Running, busy: &[&Client], check: impl FnOnce()) {
+fn while_busy(upstream: &loadtest_server::Running, busy: &[&Client], check: impl FnOnce()) {
     let before = upstream.recorder().requests().len();
     let calls: Vec<_> = busy
         .iter()

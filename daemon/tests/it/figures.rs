@@ -1,13 +1,13 @@
 //! The figures of one gateway, for charts.
 
-use daemon::metrics::latency_quantile_us;
-use proto::admin::figures::GetFigures;
-use serde_json::json;
-use support::{
+use daemon_base::metrics::latency_quantile_us;
+use daemon_tests_support::{
     calls::config,
     operator::{admin, figures},
     *,
 };
+use proto::admin::figures::GetFigures;
+use serde_json::json;
 
 #[test]
 fn a_quantile_lies_in_the_bucket_that_holds_its_rank() {

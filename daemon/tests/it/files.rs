@@ -1,11 +1,11 @@
 //! Files as people save them, and files that are too large, through the commands and a running gateway.
 
-use serde_json::json;
-use std::{fs, path::Path};
-use support::{
+use daemon_tests_support::{
     setups::files::{capped, create, revoke},
     *,
 };
+use serde_json::json;
+use std::{fs, path::Path};
 
 const HIDING: &str =
     "{\"version\": 1, \"default\": \"allow\", \"hide\": [\n  // never\n  \"echo\"]}\n";

@@ -1,16 +1,16 @@
 //! What a yes covers, and what becomes of a call while it waits (docs/src/approvals.md).
 
-use proto::{held::arguments::canonical, policy::Code};
-use rustix::process::Signal;
-use serde_json::{Value, json};
-use std::thread::scope;
-use support::{
+use daemon_tests_support::{
     approver::Approver,
     calls::{Open, text},
     setups::held_calls::{again, always, files, state},
     *,
 };
-use test_server::Running;
+use loadtest_server::Running;
+use proto::{held::arguments::canonical, policy::Code};
+use rustix::process::Signal;
+use serde_json::{Value, json};
+use std::thread::scope;
 
 /// A gateway with two grants, and these rules for the tool `echo`.
 pub struct Setup {

@@ -1,8 +1,6 @@
 //! A call waits for a person in the same way on every way in (docs/src/approvals.md).
 
-use serde_json::{Value, json};
-use std::thread::scope;
-use support::{
+use daemon_tests_support::{
     Gate,
     approver::Approver,
     calls::{Open, askable, command, config, only, text},
@@ -16,7 +14,9 @@ use support::{
     tollgate_binary,
     ways::{Agent, Entry},
 };
-use test_server::Eras;
+use loadtest_server::Eras;
+use serde_json::{Value, json};
+use std::thread::scope;
 
 fn echo(agent: &mut Agent, mark: &str, earlier: Option<&Value>) -> Value {
     let mut params = params("echo", mark, earlier, "accept");
@@ -219,7 +219,7 @@ fn a_yes_for_wrap_covers_one_account_and_needs_a_terminal() {
         "--state",
         directory.to_str().unwrap(),
     ];
-    let refused = String::from_utf8(support::tollgate(&command).stderr).unwrap();
+    let refused = String::from_utf8(daemon_tests_support::tollgate(&command).stderr).unwrap();
     assert!(refused.contains("run this in a terminal"), "{refused}");
     approver.approve("11");
     assert_eq!(state(&charge("production")), "open");

@@ -1,5 +1,6 @@
 //! HTTP/1.1 over time: requests that do not wait for each other, pauses, and replies that come early or in bulk.
 
+use daemon_tests_support::{calls::allow, *};
 use flate2::{Compression, write::GzEncoder};
 use serde_json::json;
 use std::{
@@ -8,7 +9,6 @@ use std::{
     thread,
     time::Duration,
 };
-use support::{calls::allow, *};
 
 const HEALTH: &str = "GET /healthz HTTP/1.1\r\nHost: localhost\r\n\r\n";
 const CALL: [(&str, &str); 3] = [

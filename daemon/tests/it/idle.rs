@@ -1,11 +1,11 @@
 //! Nodes without calls leave their disks alone, and count the next call as exactly as any other.
 
-use std::time::Duration;
-use support::{
+use daemon_tests_support::{
     Gate, Simulation, new_token, pause_until_next,
     setups::idle::{MAX, denials, files, quiet},
     upstream,
 };
+use std::time::Duration;
 
 #[test]
 fn an_idle_node_writes_nothing_and_then_counts_in_the_present_window() {

@@ -8,8 +8,8 @@ mod grants;
 mod meaning;
 mod policies;
 
+use daemon_tests_support::{setups::import::Project, tollgate_binary};
 use serde_json::{Value, json};
-use support::{setups::import::Project, tollgate_binary};
 
 const STRICT: &str = "version: \"1\"\ndefault: deny\ntools: { echo: {} }\n";
 
@@ -210,7 +210,7 @@ fn a_wrapped_entry_starts_its_command_from_any_directory() {
         .unwrap()
         .iter()
         .filter_map(Value::as_str);
-    let output = support::program(wrapped["command"].as_str().unwrap())
+    let output = daemon_tests_support::program(wrapped["command"].as_str().unwrap())
         .args(arguments)
         .env("XDG_STATE_HOME", project.path("state"))
         .output()

@@ -1,12 +1,12 @@
 //! A connection remembers its last session and its last servers, and answers as a new connection would.
 
+use daemon_tests_support::{calls::config, *};
+use loadtest_server::Running;
 use serde_json::{Value, json};
 use std::{
     io::{BufReader, Write},
     net::TcpStream,
 };
-use support::{calls::config, *};
-use test_server::Running;
 
 struct Kept(BufReader<TcpStream>);
 

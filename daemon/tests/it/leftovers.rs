@@ -1,7 +1,7 @@
 //! What a deleted grant, an earlier sink or a slip of the hand leaves behind reaches nobody unannounced.
 
+use daemon_tests_support::*;
 use serde_json::json;
-use support::*;
 
 fn grants(all: &[(&str, &Token)]) -> String {
     let entry = |(id, token): &(&str, &Token)| json!({ "id": id, "token_sha256": token.sha256, "servers": { "s": "p" } });
@@ -95,11 +95,11 @@ fn a_new_grant_has_its_own_counters_for_values_that_the_node_has_forgotten() {
 
 #[test]
 fn the_key_of_a_grant_that_left_during_an_outage_goes_to_no_other_and_outlasts_an_outdated_file() {
-    use rustix::process::Signal;
-    use support::setups::{
+    use daemon_tests_support::setups::{
         credentials::{VAULT_KEY, operate},
         own_reply::two_nodes,
     };
+    use rustix::process::Signal;
     let server = upstream();
     let [kept, replaced, gone, successor] = [(); 4].map(|()| new_token());
     let first = grants(&[("kept", &kept), ("replaced", &replaced), ("gone", &gone)]);
@@ -152,7 +152,7 @@ fn the_key_of_a_grant_that_left_during_an_outage_goes_to_no_other_and_outlasts_a
 
 #[test]
 fn a_silent_node_keeps_the_keys_of_its_grants_through_a_rotation_unless_the_id_was_given_anew() {
-    use support::setups::{
+    use daemon_tests_support::setups::{
         credentials::{VAULT_KEY, operate},
         own_reply::two_nodes,
     };
@@ -243,7 +243,7 @@ fn check_does_not_repeat_a_secret_that_stands_where_a_name_belongs() {
 
 #[test]
 fn a_stored_grant_does_not_take_the_key_of_a_grant_in_another_nodes_files() {
-    let mut world = support::setups::shipped_cluster::World::new();
+    let mut world = daemon_tests_support::setups::shipped_cluster::World::new();
     let keyed = "servers:\n  keyed: { url: 'http://127.0.0.1:9/mcp', headers: { X-Key: { personal: Key } } }\n";
     let own = format!(
         "grants:\n  - {{ id: own, token_sha256: '{}', servers: {{ keyed: images }} }}\n",
@@ -275,7 +275,7 @@ fn a_stored_grant_does_not_take_the_key_of_a_grant_in_another_nodes_files() {
     let socket = world.path("target/cluster/b.sock");
     eventually("it has a key", || {
         runtime
-            .block_on(daemon::admin::call(&socket, &secret))
+            .block_on(daemon_api::client::call(&socket, &secret))
             .is_ok()
     });
 

@@ -1,13 +1,13 @@
 //! tools/list is filtered on JSON, SSE and compressed replies, page by page, and fails closed.
 
-use serde_json::{Value, json};
-use support::{
+use daemon_tests_support::{
     Client, Gate,
     calls::{config, text},
     inline, new_token,
     played::played,
 };
-use test_server::{Encoding, Fault, Options, Reply as Form, Running, Upstream};
+use loadtest_server::{Encoding, Fault, Options, Reply as Form, Running, Upstream};
+use serde_json::{Value, json};
 
 fn start(options: Options) -> (Running, Gate, Client) {
     let (upstream, token) = (Upstream::start(options).unwrap(), new_token());

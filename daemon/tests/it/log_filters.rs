@@ -1,11 +1,11 @@
 //! Log filters name the modules of the data plane without their folders.
 
-use serde_json::{Value, json};
-use support::{
+use daemon_tests_support::{
     Gate,
     calls::{command, config},
     eventually, new_token,
 };
+use serde_json::{Value, json};
 
 #[test]
 fn a_filter_of_f283558_selects_the_same_lines_with_the_same_target() {

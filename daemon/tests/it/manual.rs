@@ -1,7 +1,7 @@
 //! What the program says about itself: its version and man pages.
 
+use daemon_tests_support::{program, tollgate_binary};
 use std::{fs, path::Path, process::Command};
-use support::{program, tollgate_binary};
 
 fn output(command: &mut Command) -> String {
     let output = command.output().unwrap();

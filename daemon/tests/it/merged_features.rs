@@ -1,5 +1,12 @@
 //! What works at a server's own path works at an endpoint for several, and on the connections that the gateway opens there.
 
+use daemon_tests_support::{
+    calls::{Open, askable, text},
+    played::{played, tools},
+    scripted::{Scripted, reply},
+    setups::merged_lists::gate,
+    *,
+};
 use serde_json::{Value, json};
 use std::{
     sync::{
@@ -7,13 +14,6 @@ use std::{
         atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
     },
     time::Duration,
-};
-use support::{
-    calls::{Open, askable, text},
-    played::{played, tools},
-    scripted::{Scripted, reply},
-    setups::merged_lists::gate,
-    *,
 };
 
 const EVENTS: &str = "200 OK\r\ncontent-type: text/event-stream";
@@ -151,7 +151,7 @@ fn a_task_is_fetched_from_its_server_in_either_era_and_by_its_grant_alone() {
             [new_token(), new_token()],
             json!({ "a": server.at("a"), "b": server.at("b") }),
         );
-        let gate = Gate::start(&support::calls::config(
+        let gate = Gate::start(&daemon_tests_support::calls::config(
             &servers,
             &json!({}),
             &[&tokens[0], &tokens[1]],
@@ -335,7 +335,10 @@ fn a_shared_session_that_its_server_has_lost_heals_when_a_client_begins() {
             );
             if first == "tools/list" {
                 let notice = text(&client.call(tool, json!({})).message());
-                assert!(notice.starts_with(support::nodes::RESTARTED), "{notice}");
+                assert!(
+                    notice.starts_with(daemon_tests_support::nodes::RESTARTED),
+                    "{notice}"
+                );
             }
             assert_eq!(
                 text(&client.call(tool, json!({})).message()),

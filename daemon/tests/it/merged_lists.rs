@@ -1,5 +1,12 @@
 //! A list at an endpoint for several servers is complete, or says what it lacks (docs/src/endpoints.md).
 
+use daemon_tests_support::{
+    calls::{askable, config, listening, names, text},
+    played::{played, tools},
+    scripted::{Scripted, reply},
+    setups::merged_lists::{gate, missing},
+    *,
+};
 use serde_json::{Value, json};
 use std::{
     sync::{
@@ -7,13 +14,6 @@ use std::{
         atomic::{AtomicBool, Ordering::Relaxed},
     },
     time::Duration,
-};
-use support::{
-    calls::{askable, config, listening, names, text},
-    played::{played, tools},
-    scripted::{Scripted, reply},
-    setups::merged_lists::{gate, missing},
-    *,
 };
 
 #[test]

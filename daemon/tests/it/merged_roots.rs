@@ -1,13 +1,13 @@
 //! At an endpoint for several servers, a server has the client's roots as early as it would without the gateway.
 
-use serde_json::{Value, json};
-use std::{io::Write, sync::OnceLock};
-use support::{
+use daemon_tests_support::{
     calls::Open,
     eventually,
     played::{played, tools},
     setups::merged_lists::gate,
 };
+use serde_json::{Value, json};
+use std::{io::Write, sync::OnceLock};
 
 #[test]
 fn a_server_can_ask_for_the_roots_during_the_first_list() {

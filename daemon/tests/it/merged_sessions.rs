@@ -1,18 +1,18 @@
 //! A session at an endpoint for several servers is a session at each server that it calls (docs/src/endpoints.md).
 
+use daemon_tests_support::{
+    calls::{EVENTS, Open, accept, askable, config, text},
+    played::played,
+    scripted::{Scripted, reply},
+    setups::merged_lists::gate,
+    *,
+};
 use rustix::process::Signal;
 use serde_json::json;
 use std::{
     io::{BufReader, Write},
     sync::{Arc, Mutex, atomic::Ordering::Relaxed},
     time::Duration,
-};
-use support::{
-    calls::{EVENTS, Open, accept, askable, config, text},
-    played::played,
-    scripted::{Scripted, reply},
-    setups::merged_lists::gate,
-    *,
 };
 
 #[test]
@@ -117,9 +117,9 @@ fn a_call_does_not_wait_for_a_shared_connection_whose_server_has_hung() {
 #[test]
 fn a_timeout_stands_still_while_the_user_is_asked_whatever_the_server_is() {
     let _simulation = Simulation::beside_processes();
-    let legacy = support::calls::only(test_server::Eras::Legacy);
-    let modern = support::calls::only(test_server::Eras::Modern);
-    let mut servers = json!({ "old": { "url": legacy.url() }, "new": { "url": modern.url() }, "command": support::calls::command() });
+    let legacy = daemon_tests_support::calls::only(loadtest_server::Eras::Legacy);
+    let modern = daemon_tests_support::calls::only(loadtest_server::Eras::Modern);
+    let mut servers = json!({ "old": { "url": legacy.url() }, "new": { "url": modern.url() }, "command": daemon_tests_support::calls::command() });
     for server in ["old", "new", "command"] {
         servers[server]["timeout"] = json!("10s");
     }

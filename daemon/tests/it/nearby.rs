@@ -1,8 +1,8 @@
 //! Commands that name no gateway, and the verbs, patterns and JSON that they share.
 
+use daemon_tests_support::*;
 use serde_json::{Value, json};
 use std::{path::Path, process::Output};
-use support::*;
 
 /// Runs a command in a folder, as the user whose runtime directory is that of this gateway.
 fn run(gate: &Gate, folder: &Path, line: &str) -> Output {

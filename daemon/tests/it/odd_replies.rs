@@ -1,12 +1,12 @@
 //! Commands in front of a socket that answers with failures, with nonsense, or not at all.
 
+use daemon_tests_support::{PATIENCE, operator::Operator};
 use serde_json::Value;
 use std::{
     io::{BufRead as _, BufReader, Read as _, Write as _},
     os::unix::net::UnixListener,
     sync::mpsc,
 };
-use support::{PATIENCE, operator::Operator};
 use tempfile::TempDir;
 
 /// A socket that answers as a test wants, and today's command in front of it.
@@ -89,7 +89,7 @@ fn a_token_is_printed_unless_the_gateway_has_certainly_not_taken_it() {
             let request = replay.requests.recv_timeout(PATIENCE).unwrap();
             let json = serde_json::from_str::<Value>(&out).unwrap_or_default();
             let token = json["token"].as_str().unwrap_or(out.trim());
-            let hash = daemon::hash::hash_token(token.as_bytes()).to_string();
+            let hash = daemon_base::hash::hash_token(token.as_bytes()).to_string();
             assert_eq!(request.contains(&hash), is_printed, "{request}");
             assert!(!is_printed || !why.contains(token), "{why}");
         }

@@ -1,10 +1,10 @@
 //! The OpenAPI document of the admin API.
 
 use crate::roles::Office;
+use daemon_tests_support::tollgate;
 use proto::admin::{METRICS, OPENAPI, ROUTES, people::AdminRole};
 use serde_json::Value;
 use std::collections::BTreeSet;
-use support::tollgate;
 
 fn references<'a>(value: &'a Value, found: &mut Vec<&'a str>) {
     match value {

@@ -1,5 +1,6 @@
 //! What an operator's trouble looks like: an audit sink that does not take lines, files that change or are broken.
 
+use daemon_tests_support::{calls::allow, *};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 use std::{
@@ -7,7 +8,6 @@ use std::{
     os::unix::fs::PermissionsExt as _,
     path::Path,
 };
-use support::{calls::allow, *};
 
 fn ready(gate: &Gate) -> u16 {
     let head = format!("GET /readyz HTTP/1.1\r\nHost: {}\r\n\r\n", gate.address);

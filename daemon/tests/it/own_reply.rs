@@ -2,29 +2,32 @@
 
 mod surplus;
 
-use serde_json::{Value, json};
-use std::{
-    io::{BufReader, Write},
-    net::TcpListener,
-    sync::{Arc, Mutex},
-};
-use support::{
+use daemon_tests_support::{
     Client, Gate,
     calls::{Open, config, only, text},
     eventually, new_token, open,
     scripted::{Scripted, reply},
     setups::own_reply::{at, request, two_nodes},
 };
-use test_server::{Eras, Outcome, Reply as Form};
+use loadtest_server::{Eras, Outcome, Reply as Form};
+use serde_json::{Value, json};
+use std::{
+    io::{BufReader, Write},
+    net::TcpListener,
+    sync::{Arc, Mutex},
+};
 
 #[test]
 fn a_cluster_keeps_the_type_of_an_id_and_any_node_cancels_its_request() {
-    let options = test_server::Options {
+    let options = loadtest_server::Options {
         eras: Eras::Legacy,
         reply: Form::Json,
         ..Default::default()
     };
-    let (server, token) = (test_server::Upstream::start(options).unwrap(), new_token());
+    let (server, token) = (
+        loadtest_server::Upstream::start(options).unwrap(),
+        new_token(),
+    );
     let nodes = two_nodes(&config(
         &json!({ "s": { "url": server.url() } }),
         &json!({}),

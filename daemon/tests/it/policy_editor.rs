@@ -1,14 +1,14 @@
 //! The dashboard's policy screens, as a browser without scripts uses them.
 
-use daemon::policy_form::EMPTY;
-use serde_json::{Value, json};
-use std::net::SocketAddr;
-use support::{
+use daemon_config::policy_form::EMPTY;
+use daemon_tests_support::{
     dashboard::Tab,
     played::{played, tools},
     setups::policy_form::shipped,
     *,
 };
+use serde_json::{Value, json};
+use std::net::SocketAddr;
 
 /// A tab's page, and the fields of its last form as they would be sent.
 #[derive(Clone)]

@@ -1,9 +1,11 @@
 //! The model behind the policy editor: rows are read from a document's text, and written back as small edits of it.
 
-use daemon::policy_form::{Action, EMPTY, Effect, Field, Kind, Limit, Refusal, Row, arguments};
+use daemon_config::policy_form::{
+    Action, EMPTY, Effect, Field, Kind, Limit, Refusal, Row, arguments,
+};
+use daemon_tests_support::setups::policy_form::{RICH, read, shipped, when};
 use proto::policy::report;
 use serde_json::json;
-use support::setups::policy_form::{RICH, read, shipped, when};
 
 /// A native policy in YAML whose default is to deny.
 pub fn yaml(rest: &str) -> String {
@@ -260,11 +262,11 @@ fn two_changes_are_joined_only_if_each_keeps_its_tool() {
     let with = |tool, action| edit(base, tool, |row| row.action = action).unwrap();
     let theirs = with("b", Action::Limit);
     assert_eq!(
-        daemon::policy_form::merge(base, &theirs, &with("a", Action::Deny)),
+        daemon_config::policy_form::merge(base, &theirs, &with("a", Action::Deny)),
         None
     );
     let joined =
-        read(&daemon::policy_form::merge(base, &theirs, &with("c", Action::Deny)).unwrap());
+        read(&daemon_config::policy_form::merge(base, &theirs, &with("c", Action::Deny)).unwrap());
     assert_eq!(
         ["a", "b", "c"].map(|tool| joined.row(tool).action),
         [Action::Allow, Action::Limit, Action::Deny]
@@ -371,7 +373,7 @@ fn no_rule_that_a_row_does_not_show_or_an_action_does_not_name_is_lost() {
     let denied = yaml(
         "resources:\n  default: deny\n  uris: { '*.env': { deny_if: [{ conditions: [] }] } }\n",
     );
-    let form = read(&denied).in_section(daemon::policy_form::PolicySection::Resources);
+    let form = read(&denied).in_section(daemon_config::policy_form::PolicySection::Resources);
     let uri = "file:///srv/prod.env";
     let allowed = form.with_row(uri, &Row::plain(Action::Allow), &[]).unwrap();
     assert!(!allowed.text().contains("instead_of"));
@@ -436,11 +438,11 @@ fn a_converted_policy_keeps_its_exceptions() {
 
 #[test]
 fn a_conversion_and_a_new_entry_keep_what_a_missing_section_meant() {
-    let resources = daemon::policy_form::PolicySection::Resources;
+    let resources = daemon_config::policy_form::PolicySection::Resources;
     let catalogue = read("default: deny\ntools: { a: { rules: [] } }");
     let converted = catalogue.converted().unwrap();
-    for section in daemon::policy_form::PolicySection::OPTIONAL {
-        let is_open = section != daemon::policy_form::PolicySection::Events;
+    for section in daemon_config::policy_form::PolicySection::OPTIONAL {
+        let is_open = section != daemon_config::policy_form::PolicySection::Events;
         assert_eq!(converted.in_section(section).allows_others(), is_open);
     }
 

@@ -1,8 +1,8 @@
 //! The dry run of a policy, its history, and the way back.
 
+use daemon_tests_support::*;
 use serde_json::{Value, json};
 use std::process::Output;
-use support::*;
 
 fn policy(max: u64) -> String {
     format!(
@@ -218,7 +218,7 @@ fn apply_and_check_name_an_unknown_approver_in_a_policy_that_no_grant_has() {
 const SHADOW: &str = "version: '1'\ndefault: deny\nmode: shadow\n";
 
 /// A gateway whose grant `shop` has the enforced policy `p`, and a test of whether `p` denies.
-fn enforcing(upstream: &test_server::Running) -> (Gate, impl Fn() -> bool + use<>) {
+fn enforcing(upstream: &loadtest_server::Running) -> (Gate, impl Fn() -> bool + use<>) {
     let url = upstream.url();
     let gate = Gate::start(&format!("servers: {{ s: {{ url: '{url}' }} }}\n"));
     done(put(&gate, &policy(5), &[]));

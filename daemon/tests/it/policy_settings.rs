@@ -4,13 +4,13 @@ use crate::{
     policy_editor::{EDIT, Screen, before, put, stored},
     policy_form::{edit, yaml},
 };
-use daemon::policy_form::{Action, EMPTY, Effect, Field, Row, SettingKey};
-use proto::mask::DataKind;
-use serde_json::json;
-use support::{
+use daemon_config::policy_form::{Action, EMPTY, Effect, Field, Row, SettingKey};
+use daemon_tests_support::{
     setups::policy_form::{GUARDED, read},
     upstream,
 };
+use proto::mask::DataKind;
+use serde_json::json;
 
 #[test]
 fn a_changed_rule_changes_no_other_byte() {

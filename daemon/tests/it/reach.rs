@@ -1,6 +1,7 @@
 //! The way to a server: how long it may take to get there, and which connections are kept.
 
 use crate::edges::two;
+use daemon_tests_support::*;
 use serde_json::{Value, json};
 use socket2::{Domain, Socket, Type};
 use std::{
@@ -12,7 +13,6 @@ use std::{
     },
     time::Duration,
 };
-use support::*;
 
 /// A listener whose queue is full: who connects hears nothing.
 fn black_hole() -> (SocketAddr, Vec<Socket>) {

@@ -1,7 +1,7 @@
 //! The audit trail: one line a request, keys and never values, and rejections that cannot drown it.
 
+use daemon_tests_support::{Gate, eventually, inline, new_token, upstream};
 use serde_json::json;
-use support::{Gate, eventually, inline, new_token, upstream};
 
 #[test]
 fn every_identified_request_has_one_line_and_no_secret_is_in_it() {

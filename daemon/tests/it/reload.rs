@@ -1,8 +1,8 @@
 //! Hot reload: all or nothing, however the file is replaced, with counters kept and streams told.
 
+use daemon_tests_support::*;
 use serde_json::{Value, json};
 use std::io::{BufReader, Write};
-use support::*;
 
 fn policy(max: u64, tools: &[&str]) -> Value {
     let mut entries = serde_json::Map::new();
@@ -201,7 +201,7 @@ fn a_server_that_moved_ends_the_sessions_with_its_former_place_and_another_timeo
         client
             .legacy_call("echo", json!({}))
             .text()
-            .contains(support::nodes::RESTARTED)
+            .contains(daemon_tests_support::nodes::RESTARTED)
     });
     assert_eq!(client.legacy_call("echo", json!({})).status, 200);
     assert_eq!(new.recorder().count("echo"), 1);

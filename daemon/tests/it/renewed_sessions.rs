@@ -1,15 +1,15 @@
 //! What a client has from a session that its server has lost does not reach the next one (docs/src/protocol.md#sessions).
 
-use serde_json::{Value, json};
-use std::{
-    io::{BufReader, Write},
-    sync::{Arc, Mutex},
-};
-use support::{
+use daemon_tests_support::{
     calls::{Open, askable, config, listening},
     played::{Played, played, tools},
     setups::{merged_lists::gate, renewed_sessions::server, wrap::Home},
     *,
+};
+use serde_json::{Value, json};
+use std::{
+    io::{BufReader, Write},
+    sync::{Arc, Mutex},
 };
 
 fn question(client: &Client) -> Value {
@@ -76,7 +76,7 @@ fn an_answer_to_a_lost_sessions_question_answers_no_other() {
 #[test]
 fn an_answer_to_a_dead_process_does_not_reach_the_next() {
     for endpoint in ["s", ""] {
-        let (gate, token) = gate(&json!({ "s": support::calls::command() }), "");
+        let (gate, token) = gate(&json!({ "s": daemon_tests_support::calls::command() }), "");
         let client = askable(gate.client(endpoint, &token));
         let tool = if endpoint.is_empty() { "s_ask" } else { "ask" };
         let ask = || {

@@ -1,9 +1,9 @@
 //! Paging and searching through grants, policies and servers.
 
 use crate::roles::Office;
+use daemon_tests_support::new_token;
 use proto::admin::people::AdminRole::{Admin, Viewer};
 use serde_json::{Value, json};
-use support::new_token;
 
 #[test]
 fn pages_join_files_and_cluster_by_name_and_a_search_also_finds_labels() {

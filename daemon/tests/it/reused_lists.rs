@@ -1,5 +1,12 @@
 //! Lists that are read once and shown again (docs/src/endpoints.md#reused-lists).
 
+use daemon_tests_support::{
+    calls::{config, names},
+    eventually,
+    played::{Asked, Played, played},
+    setups::rules::done,
+    *,
+};
 use serde_json::{Value, json};
 use std::{
     fs,
@@ -8,13 +15,6 @@ use std::{
         atomic::{AtomicUsize, Ordering::Relaxed},
     },
     time::Duration,
-};
-use support::{
-    calls::{config, names},
-    eventually,
-    played::{Asked, Played, played},
-    setups::rules::done,
-    *,
 };
 
 const LEGACY: &str = "2025-11-25";
@@ -93,7 +93,7 @@ fn accept(gate: &Gate, version: usize) {
 fn a_gateway_that_reuses_lists_shows_what_one_shows_that_asks_each_time() {
     for seed in 0..2 {
         let mut state = seed;
-        let mut below = |bound: usize| proto::rng::next(&mut state) as usize % bound;
+        let mut below = |bound: usize| proto_ledger::rng::next(&mut state) as usize % bound;
         let version = Arc::<AtomicUsize>::default();
         let tokens = [new_token(), new_token(), new_token()];
         let [(near, reused), (far, asked)] = [changing(&version), changing(&version)];

@@ -1,14 +1,14 @@
 //! Lists, streams, clocks and refunds where an agent, or a careless server, leaves the beaten track.
 
+use daemon_tests_support::{
+    scripted::{Scripted, reply},
+    *,
+};
 use serde_json::{Value, json};
 use std::{
     io::{BufReader, Write},
     sync::{Arc, Mutex},
     time::Duration,
-};
-use support::{
-    scripted::{Scripted, reply},
-    *,
 };
 
 fn list(id: &Value) -> String {

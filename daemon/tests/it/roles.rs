@@ -1,5 +1,6 @@
 //! People and their roles in the admin API (docs/src/roles.md).
 
+use daemon_tests_support::*;
 use proto::admin::{Form, METRICS, OPENAPI, ROUTES, people::AdminRole};
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair};
 use serde_json::{Value, json};
@@ -7,7 +8,6 @@ use std::{
     net::{SocketAddr, TcpStream},
     process::Output,
 };
-use support::*;
 use tempfile::TempDir;
 
 const ROLES: [AdminRole; 4] = [

@@ -1,13 +1,13 @@
 //! Room for a team: the defaults, who makes room for whom, and how a refusal is told (docs/src/protocol.md#bounds-on-sessions).
 
-use serde_json::{Value, json};
-use support::{
+use daemon_tests_support::{
     calls::{config, listening, process},
     setups::room::{
         bounds_reached, commands, gate, list, rest, session, session_with_roots, status, together,
     },
     *,
 };
+use serde_json::{Value, json};
 
 #[test]
 fn a_grants_listener_takes_no_process_from_its_own_session() {
@@ -17,7 +17,7 @@ fn a_grants_listener_takes_no_process_from_its_own_session() {
     let caller = session(&gate, "s0", &tokens[0]);
     let pid = process(&caller, "who", json!({}));
     let _stream = skipping(|| listening(&session(&gate, "", &tokens[0])));
-    pause(daemon::bounds::Bounds::default().session_wait);
+    pause(daemon_base::bounds::Bounds::default().session_wait);
     gate.audit(1, |line| {
         line["method"] == "subscriptions/listen" && line["status"] == 429
     });

@@ -1,20 +1,18 @@
 //! Each way in which SDKs spell a schema means the same to all that read schemas.
 
-use daemon::{
-    catalog::{ToolDefinition, risk_of},
-    policy_form::{self, Kind},
-};
+use daemon_config::policy_form::{self, Kind};
+use daemon_tests_support::{played::played, told, tollgate};
 use proto::{
-    limit::{CounterKey, HashKey, Limit},
     policy::{
         self, ArgumentTypes, Posture, TargetKind, ToolCall, Usage, Verdict,
         compile::Site,
         report::{self, Declared},
     },
     scan,
+    tool_risk::{ToolDefinition, risk_of},
 };
+use proto_ledger::limit::{CounterKey, HashKey, Limit};
 use serde_json::{Value, json};
-use support::{played::played, told, tollgate};
 
 /// Spells a subschema anew. The schema also has it under `$defs`, by the given name.
 type Spelling = fn(Value, &str) -> Value;

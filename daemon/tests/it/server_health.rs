@@ -1,24 +1,26 @@
 //! The health of servers, the test of a connection, and tools with their risk (docs/src/servers.md#health).
 
 use crate::roles::Office;
-use daemon::catalog::{Assessment, ToolDefinition};
-use proto::admin::{
-    people::AdminRole,
-    servers::{GetHealth, GetTools, Health, HealthState::*, Risk},
-};
-use serde_json::{Value, json};
-use std::sync::{
-    Arc,
-    atomic::{AtomicUsize, Ordering::Relaxed},
-};
-use support::{
+use daemon_tests_support::{
     calls::{command, config},
     nodes::four,
     operator::admin,
     scripted::{Scripted, reply},
     *,
 };
-use test_server::{Options, Running, Upstream};
+use loadtest_server::{Options, Running, Upstream};
+use proto::{
+    admin::{
+        people::AdminRole,
+        servers::{GetHealth, GetTools, Health, HealthState::*, Risk},
+    },
+    tool_risk::{Assessment, ToolDefinition},
+};
+use serde_json::{Value, json};
+use std::sync::{
+    Arc,
+    atomic::{AtomicUsize, Ordering::Relaxed},
+};
 
 fn health(gate: &Gate, server: &str) -> Health {
     let (server, local) = (Some(server.to_owned()), false);

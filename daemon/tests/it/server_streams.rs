@@ -1,6 +1,11 @@
 //! A stream to a server opens when a client, a call, a posture, a pin or a reused list needs it,
 //! and ends with its session. No list is trusted across a time without one.
 
+use daemon_tests_support::{
+    calls::{config, listening},
+    scripted::{Scripted, reply},
+    *,
+};
 use proto::mcp::Era;
 use serde_json::{Value, json};
 use std::{
@@ -9,11 +14,6 @@ use std::{
     net::TcpStream,
     sync::{Arc, Mutex, MutexGuard},
     time::Duration,
-};
-use support::{
-    calls::{config, listening},
-    scripted::{Scripted, reply},
-    *,
 };
 
 const LEGACY: &str = "2025-11-25";

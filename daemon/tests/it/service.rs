@@ -1,8 +1,8 @@
 //! What the gateway tells a service manager.
 
+use daemon_tests_support::{Gate, PATIENCE, program, tollgate_binary};
 use rustix::process::Signal;
 use std::os::unix::net::UnixDatagram;
-use support::{Gate, PATIENCE, program, tollgate_binary};
 
 #[test]
 fn the_service_manager_hears_that_the_gateway_is_ready_and_that_it_stops() {

@@ -4,10 +4,10 @@ mod grants;
 mod listing;
 mod processes;
 
+use daemon_tests_support::*;
+use loadtest_server::Running;
 use serde_json::{Value, json};
 use std::io::{BufReader, Write};
-use support::*;
-use test_server::Running;
 
 fn policy() -> String {
     inline(
@@ -185,7 +185,9 @@ fn progress_streams_as_it_comes() {
         let mut endless = body;
         endless["id"] = json!("p-2");
         endless["params"]["arguments"] = json!({ "steps": 600, "ms": 100 });
-        let first = support::calls::Open::new(&client, "POST", &[], &endless.to_string()).next();
+        let first =
+            daemon_tests_support::calls::Open::new(&client, "POST", &[], &endless.to_string())
+                .next();
         assert_eq!(first["method"], "notifications/progress");
     });
 }

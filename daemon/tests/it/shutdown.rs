@@ -1,9 +1,9 @@
 //! SIGTERM: says so, finishes what is in flight, writes everything down, ends its children, exits 0.
 
+use daemon_tests_support::{calls::allow, *};
 use rustix::process::Signal;
 use serde_json::json;
 use std::{io::Write, time::Duration};
-use support::{calls::allow, *};
 
 fn ready(gate: &Gate) -> u16 {
     send(
@@ -27,6 +27,7 @@ fn a_drain_finishes_what_is_in_flight_and_exits_0() {
     });
     gate.signal(Signal::TERM);
     eventually("readiness says so", || ready(&gate) == 503);
+    assert_eq!(ask(&gate, &["status"]).status.code(), Some(1));
     let late = gate.client("s", &token).call("echo", json!({}));
     assert_eq!(late.status, 200, "{}", late.text());
     assert_eq!(late.header("connection"), Some("close"));

@@ -1,9 +1,9 @@
 //! The simulated machine itself: its clock, and what can be tested with it.
 
+use daemon_tests_support::{calls::config, *};
 use rustix::process::Signal;
 use serde_json::json;
 use std::time::Duration;
-use support::{calls::config, *};
 
 #[test]
 fn the_default_timeout_of_a_call_passes_on_the_simulated_clock() {
@@ -23,8 +23,8 @@ fn the_default_timeout_of_a_call_passes_on_the_simulated_clock() {
         Connection::to(server.addr()),
         Connection::Memory(_)
     ));
-    server.fault("tools/call", Some(test_server::Fault::Hang));
-    let timeout = daemon::bounds::Bounds::default().upstream_timeout;
+    server.fault("tools/call", Some(loadtest_server::Fault::Hang));
+    let timeout = daemon_base::bounds::Bounds::default().upstream_timeout;
     let call = gate.client("s", &token).begin_call("echo", json!({}));
     pause(timeout);
     assert_eq!(call.reply().status, 504);

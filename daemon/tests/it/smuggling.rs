@@ -1,9 +1,9 @@
 //! What two parsers could read differently never reaches a server that would execute it (docs/src/security.md).
 
+use daemon_tests_support::*;
+use loadtest_server::{Options, Parser, Running, Upstream};
 use serde_json::json;
 use std::fmt::Write as _;
-use support::*;
-use test_server::{Options, Parser, Running, Upstream};
 
 /// A body that some real server takes for a call of the denied tool.
 struct Row {
@@ -477,7 +477,7 @@ fn framing_that_proxies_read_differently_ends_the_connection() {
     assert!(upstream.recorder().calls().is_empty());
     // The same length twice has one meaning (RFC 9112 section 6.3); the gateway forwards it once.
     let twice = with(&cl, &format!("{cl}\r\n{cl}"));
-    assert_eq!(support::send(gate.address, twice).status, 200);
+    assert_eq!(daemon_tests_support::send(gate.address, twice).status, 200);
 }
 
 #[test]
@@ -508,7 +508,7 @@ fn a_bare_line_feed_in_a_head_ends_the_connection_and_one_in_a_body_does_not() {
         ("\r\n\r\n", "\r\n\n"),
         ("\r\n\r\n", "\n\n"),
     ] {
-        let reply = support::send(gate.address, good.replacen(from, to, 1));
+        let reply = daemon_tests_support::send(gate.address, good.replacen(from, to, 1));
         assert_eq!(reply.status, 400, "{to:?}");
     }
     assert_eq!(upstream.recorder().calls().len(), 2);

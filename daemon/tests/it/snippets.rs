@@ -1,8 +1,8 @@
 //! The five published snippets, as shipped, enforced to the exact call; and an Intercept document beside them.
 
+use daemon_tests_support::*;
 use serde_json::json;
 use std::{path::PathBuf, time::Duration};
-use support::*;
 
 fn shipped(name: &str) -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR"))

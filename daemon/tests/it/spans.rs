@@ -1,5 +1,11 @@
 //! Spans for OpenTelemetry (docs/src/tracing.md).
 
+use daemon_tests_support::{
+    calls::{command, config, only},
+    setups::spans::{Collector, PARENT, TRACE, allow_all, call, hex, mirror, traceparent},
+    *,
+};
+use loadtest_server::Eras;
 use opentelemetry_proto::tonic::{
     common::v1::{KeyValue, any_value},
     trace::v1::{Span, span::SpanKind, status::StatusCode},
@@ -7,12 +13,6 @@ use opentelemetry_proto::tonic::{
 use proto::trace::{TraceParent, TraceParentText};
 use serde_json::{Value, json};
 use std::{net::TcpListener, time::UNIX_EPOCH};
-use support::{
-    calls::{command, config, only},
-    setups::spans::{Collector, PARENT, TRACE, allow_all, call, hex, mirror, traceparent},
-    *,
-};
-use test_server::Eras;
 
 fn attributes(all: &[KeyValue]) -> Value {
     Value::from_iter(all.iter().map(|pair| {
@@ -327,7 +327,7 @@ fn a_busy_collector_gets_its_spans_again_and_one_that_rejects_them_is_reported()
 fn the_standard_variables_are_enough_and_their_headers_are_never_shown() {
     let (collector, server, token) = (Collector::start(), upstream(), new_token());
     let with_variables = || {
-        let mut command = support::program(tollgate_binary());
+        let mut command = daemon_tests_support::program(tollgate_binary());
         command.env(
             "OTEL_EXPORTER_OTLP_ENDPOINT",
             format!("{}/otlp/", collector.url),

@@ -2,21 +2,19 @@
 //! edited by commands, forms and the admin API in turn. After each edit the gateway must serve
 //! what a model of the edits says. `TOLLGATE_SPELLING_SEED` selects other mixtures.
 
-use proto::{
-    admin::{
-        GetGrant,
-        control::{Amend, Put, Revoke},
-    },
-    control::Kind,
-};
-use serde_json::{Map, Value, json};
-use std::collections::BTreeSet;
-use support::{
+use daemon_tests_support::{
     dashboard::{Tab, between},
     operator::{Operator, admin, admin_with},
     *,
 };
-use test_server::Rng;
+use loadtest_server::Rng;
+use proto::admin::{
+    GetGrant,
+    control::{Amend, Put, Revoke},
+};
+use proto_ledger::control::Kind;
+use serde_json::{Map, Value, json};
+use std::collections::BTreeSet;
 
 const GRANTS: usize = 12;
 const EDITS: usize = 5;

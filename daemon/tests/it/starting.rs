@@ -1,5 +1,12 @@
 //! What a node serves and says before a leader has confirmed what it knows (docs/src/cluster.md).
 
+use daemon_tests_support::{
+    calls::allow,
+    nodes::{Node, four_patient},
+    operator::Operator,
+    setups::{import::assert_says, rules::done},
+    *,
+};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::json;
 use std::{
@@ -7,13 +14,6 @@ use std::{
     io::Write as _,
     net::{SocketAddr, TcpStream},
     process::{Command, Stdio},
-};
-use support::{
-    calls::allow,
-    nodes::{Node, four_patient},
-    operator::Operator,
-    setups::{import::assert_says, rules::done},
-    *,
 };
 
 fn files(url: &str, grants: &[(&str, &str, &Token)]) -> String {

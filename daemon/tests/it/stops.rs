@@ -1,19 +1,19 @@
 //! `tollgate stop` and `tollgate resume` (docs/src/roles.md#stop).
 
-use rustix::process::Signal;
-use serde_json::{Value, json};
-use std::{
-    io::{BufReader, Read as _, Write as _},
-    thread,
-};
-use support::{
+use daemon_tests_support::{
     calls::{Open, command, config, only},
     operator::done,
     scripted::Scripted,
     setups::stops::{echo, files},
     *,
 };
-use test_server::{Eras, Outcome};
+use loadtest_server::{Eras, Outcome};
+use rustix::process::Signal;
+use serde_json::{Value, json};
+use std::{
+    io::{BufReader, Read as _, Write as _},
+    thread,
+};
 
 #[track_caller]
 fn stop(gate: &Gate, what: &[&str]) -> String {

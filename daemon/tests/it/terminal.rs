@@ -1,11 +1,11 @@
 //! What commands print: strangers' text stays text, and a served folder that holds the policy is named.
 
-use serde_json::{Value, json};
-use std::{fs, io::Write as _, path::Path, process::Stdio};
-use support::{
+use daemon_tests_support::{
     scripted::{Scripted, reply},
     *,
 };
+use serde_json::{Value, json};
+use std::{fs, io::Write as _, path::Path, process::Stdio};
 
 /// It sets a terminal's title, clears the screen, forges a line and turns the rest around.
 const HOSTILE: &str = "x\u{1b}]0;t\u{7}\u{9b}2J\nforged\u{2028}\u{202e}\u{85}";

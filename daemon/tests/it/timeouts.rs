@@ -1,5 +1,6 @@
 //! Bounds on how long: sessions, servers that do not answer or cannot be reached, a drain, a client that left.
 
+use daemon_tests_support::{calls::allow, *};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 use socket2::Socket;
@@ -7,7 +8,6 @@ use std::{
     io::{BufReader, Read, Write},
     time::Duration,
 };
-use support::{calls::allow, *};
 
 #[test]
 fn a_process_ends_when_it_is_idle_but_not_while_a_stream_of_it_stands() {
@@ -38,7 +38,7 @@ fn a_process_ends_when_it_is_idle_but_not_while_a_stream_of_it_stands() {
     drop(stream);
     pause(Duration::from_secs(18));
     eventually("the other ends, too", || left(0));
-    assert!(echo(&watching).starts_with(support::nodes::RESTARTED));
+    assert!(echo(&watching).starts_with(daemon_tests_support::nodes::RESTARTED));
     assert_eq!(echo(&idle), "{}", "it has lost nothing");
 }
 

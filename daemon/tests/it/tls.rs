@@ -1,5 +1,6 @@
 //! TLS listeners: certificates that are replaced while it runs, client certificates, TLS upstreams.
 
+use daemon_tests_support::*;
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair};
 use rustls::{
     ClientConfig, ClientConnection, RootCertStore, StreamOwned,
@@ -12,7 +13,6 @@ use std::{
     path::Path,
     sync::Arc,
 };
-use support::*;
 
 type Authority = CertifiedIssuer<'static, KeyPair>;
 
@@ -162,8 +162,16 @@ fn a_renewed_certificate_is_served_while_the_configuration_is_broken() {
         eventually("the new certificate is shown", || {
             connect(&gate, &next, None).is_some()
         });
-        assert!(support::ask(&gate, &["status", "--ready"]).status.success());
-        assert!(!support::ask(&gate, &["status"]).status.success());
+        assert!(
+            daemon_tests_support::ask(&gate, &["status", "--ready"])
+                .status
+                .success()
+        );
+        assert!(
+            !daemon_tests_support::ask(&gate, &["status"])
+                .status
+                .success()
+        );
     }
     let socket = gate.path("admin/admin.sock");
     let mut admin = std::os::unix::net::UnixStream::connect(socket).unwrap();

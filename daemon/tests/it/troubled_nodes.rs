@@ -1,6 +1,12 @@
 //! What operators and load balancers learn of a node in trouble (docs/src/cluster.md), and the
 //! backups that bring one back.
 
+use daemon_tests_support::{
+    calls::{allow, config},
+    nodes::{Node, four_patient},
+    setups::{import::assert_says, rules::done},
+    *,
+};
 use rustix::process::Signal;
 use serde_json::json;
 use std::{
@@ -10,12 +16,6 @@ use std::{
         atomic::{AtomicBool, Ordering::Relaxed},
     },
     time::Duration,
-};
-use support::{
-    calls::{allow, config},
-    nodes::{Node, four_patient},
-    setups::{import::assert_says, rules::done},
-    *,
 };
 
 fn files(url: &str, token: &Token) -> String {

@@ -1,5 +1,13 @@
 //! Rolling limits, calls that wait for a limit, and limits of a caller (docs/src/limits.md).
 
+use daemon_tests_support::{
+    calls::{Open, config, only},
+    nodes::{at, voter_and_two_clients},
+    operator::done,
+    scripted::{Scripted, reply},
+    *,
+};
+use loadtest_server::{Eras, Running};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 use std::{
@@ -9,14 +17,6 @@ use std::{
     },
     time::Duration,
 };
-use support::{
-    calls::{Open, config, only},
-    nodes::{at, voter_and_two_clients},
-    operator::done,
-    scripted::{Scripted, reply},
-    *,
-};
-use test_server::{Eras, Running};
 
 /// A gateway whose servers `s` and `t` have this limit on `echo` and on `slow`, and two grants.
 fn gate_with(limit: &Value) -> (Gate, Running, [Token; 2]) {

@@ -2,11 +2,11 @@
 
 use aws_lc_rs::hmac;
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use serde_json::json;
-use support::{
+use daemon_tests_support::{
     setups::webhooks::{Receiver, config, held},
     *,
 };
+use serde_json::json;
 
 const KEY: &[u8] = b"a test key of thirty-two bytes..";
 

@@ -1,13 +1,13 @@
 //! Authority at `admin.tcp` that a reload withdraws is gone, and no reload widens it (docs/src/roles.md).
 
-use serde_json::{Value, json};
-use std::{io::Read, net::TcpStream, path::PathBuf};
-use support::{
+use daemon_tests_support::{
     dashboard::Tab,
     operator::reload,
     setups::admin_tls::{Authority, Secured},
     *,
 };
+use serde_json::{Value, json};
+use std::{io::Read, net::TcpStream, path::PathBuf};
 use tempfile::TempDir;
 
 #[test]

@@ -2,16 +2,16 @@
 
 mod order;
 
+use daemon_tests_support::{
+    piped::{Piped, denial},
+    setups::wrap::{Home, STUCK, demo, limited, running_processes},
+    *,
+};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 use std::{
     fs,
     io::{BufRead, BufReader},
-};
-use support::{
-    piped::{Piped, denial},
-    setups::wrap::{Home, STUCK, demo, limited, running_processes},
-    *,
 };
 
 fn text(reply: &Value) -> &str {
@@ -122,7 +122,7 @@ fn counters_of_format_1_go_on_counting_and_newer_ones_are_called_newer() {
     let copied = program("cp").args(["-r", fixture, &home.path("")]).status();
     assert!(copied.unwrap().success());
     let text = fs::read(home.path("policy.yaml")).unwrap();
-    support::setups::stored::place_policy(policy, &text);
+    daemon_tests_support::setups::stored::place_policy(policy, &text);
     let mut wrap = Piped::start(home.command(&["wrap", "-c", policy]).args(demo())).initialized();
     let mut call =
         |message| denial(&wrap.call("echo", &json!({ "message": message }))).map(str::to_owned);

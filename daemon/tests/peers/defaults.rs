@@ -1,13 +1,13 @@
 //! The shipped policies and the drafts hold against real peers as those come.
 
 use crate::installed;
-use serde_json::{Value, json};
-use std::fs;
-use support::{
+use daemon_tests_support::{
     new_token, nodes::four_patient, piped::denial, sections, setups::wrap::Home, tollgate_binary,
     upstream,
 };
-use test_server::Running;
+use loadtest_server::Running;
+use serde_json::{Value, json};
+use std::fs;
 
 const GENERATE_IMAGE: &str = concat!(
     env!("CARGO_MANIFEST_DIR"),

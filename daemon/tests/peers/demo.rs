@@ -1,8 +1,8 @@
 //! The demo with an official client.
 
 use crate::installed;
+use daemon_tests_support::setups::demo::Demo;
 use serde_json::{Value, json};
-use support::setups::demo::Demo;
 
 #[test]
 fn the_client_configuration_works_in_an_official_client() {

@@ -1,9 +1,7 @@
 //! The official TypeScript client and server use Events through a cluster and through `wrap`.
 
 use crate::installed::{events_peer, node_site};
-use serde_json::{Value, json};
-use std::{collections::BTreeMap, process::Command, time::Duration};
-use support::{
+use daemon_tests_support::{
     clock, free_port, new_token,
     nodes::voter_and_two_clients,
     piped::Piped,
@@ -13,6 +11,8 @@ use support::{
     },
     tollgate_binary, unix_ms,
 };
+use serde_json::{Value, json};
+use std::{collections::BTreeMap, process::Command, time::Duration};
 
 const EVENT: &str = "mail.received";
 const MODES: [&str; 3] = ["poll", "push", "webhook"];

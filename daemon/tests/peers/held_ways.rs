@@ -1,9 +1,7 @@
 //! The official clients wait for an approval.
 
 use crate::installed;
-use serde_json::json;
-use std::thread::scope;
-use support::{
+use daemon_tests_support::{
     Gate,
     approver::Approver,
     calls::{config, text},
@@ -11,6 +9,8 @@ use support::{
     setups::held_calls::state,
     upstream,
 };
+use serde_json::json;
+use std::thread::scope;
 
 fn waits_through_an_approval(client: installed::Client, hold: &str, rounds: usize) {
     let (server, token) = (upstream(), new_token());

@@ -2,6 +2,7 @@
 //!
 //! Where Node or Python is missing their tests fail. The lock files in `tests/peers` fix every version.
 
+use daemon_tests_support::{REAL_PATIENCE, clock, free_port};
 use serde_json::Value;
 use std::{
     fs::{self, File},
@@ -12,7 +13,6 @@ use std::{
     sync::mpsc,
     time::Duration,
 };
-use support::{REAL_PATIENCE, clock, free_port};
 
 /// Longest time for one installation, a registry's slowest day included.
 const INSTALL_MAX: Duration = Duration::from_secs(600);

@@ -1,8 +1,8 @@
 //! The stream of a rotated token ends with its overlap.
 
+use daemon_tests_support::*;
 use serde_json::json;
 use std::io::{BufReader, Write as _};
-use support::*;
 
 #[test]
 fn no_event_follows_the_end_of_a_rotated_tokens_overlap() {

@@ -1,9 +1,7 @@
 //! Resources of commands at `/mcp`, and skills on every way.
 
 use crate::installed::{fastmcp_skills, output};
-use serde_json::{Value, json};
-use std::process::Stdio;
-use support::{
+use daemon_tests_support::{
     Gate, REAL_PATIENCE,
     calls::{askable, command},
     free_port, new_token,
@@ -12,6 +10,8 @@ use support::{
     setups::{merged_lists::gate, rules::policy},
     tollgate_binary, within,
 };
+use serde_json::{Value, json};
+use std::process::Stdio;
 
 #[test]
 fn a_resource_is_read_from_the_server_that_lists_it_or_has_linked_to_it() {

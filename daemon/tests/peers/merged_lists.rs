@@ -1,14 +1,14 @@
 //! The first list at `/mcp`, while commands start.
 
 use crate::own_process::stateful;
-use serde_json::json;
-use support::{
+use daemon_tests_support::{
     calls::{askable, names},
     eventually,
     played::played,
     scripted::reply,
     setups::merged_lists::{gate, missing},
 };
+use serde_json::json;
 
 #[test]
 fn the_first_list_waits_for_a_server_that_starts_and_names_one_that_fails() {

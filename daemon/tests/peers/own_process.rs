@@ -1,12 +1,12 @@
 //! Whose process it is: who shares one, when it ends, and who is told (docs/src/protocol.md#who-shares-a-connection).
 
-use serde_json::{Value, json};
-use std::thread;
-use support::{
+use daemon_tests_support::{
     calls::{Open, askable, config, listening, process, text},
     nodes::{RESTARTED, at, four},
     *,
 };
+use serde_json::{Value, json};
+use std::thread;
 
 /// A command that remembers its client, with these further keys.
 pub fn stateful(more: Value) -> Value {
@@ -130,7 +130,10 @@ fn calls_stream_and_delete_of_a_session_may_each_come_to_another_node() {
 #[test]
 fn state_client_makes_clients_begin_a_session_and_state_session_says_what_they_miss() {
     for (state, is_served) in [("client", false), ("session", true)] {
-        let (new, token) = (support::calls::only(test_server::Eras::Modern), new_token());
+        let (new, token) = (
+            daemon_tests_support::calls::only(loadtest_server::Eras::Modern),
+            new_token(),
+        );
         let servers = json!({ "s": stateful(json!({ "state": state })), "n": { "url": new.url(), "state": state } });
         let config = config(&servers, &json!({}), &[&token]);
         let gate = Gate::start(&format!(

@@ -1,13 +1,13 @@
 //! Two requests with one id get their own replies.
 
 use crate::installed::EverythingHttp;
-use serde_json::{Value, json};
-use support::{
+use daemon_tests_support::{
     Client, Gate,
     calls::{Open, config, text},
     new_token,
     setups::own_reply::{at, request, two_nodes},
 };
+use serde_json::{Value, json};
 
 /// The official server sends a reply to the newest request that has its id.
 fn each_gets_its_own_reply(first: &Client, second: &Client) {

@@ -1,13 +1,13 @@
 //! The official clients through the gateway, before real servers.
 
 use crate::installed::{Client, EverythingHttp, everything, fastmcp_cart, filesystem, flux_pro};
-use serde_json::{Value, json};
-use support::{
+use daemon_tests_support::{
     calls::{Open, config},
     nodes::four,
     piped::Piped,
     *,
 };
+use serde_json::{Value, json};
 
 /// A gateway with one server and one policy, and two grants for it.
 struct Set {

@@ -2,18 +2,18 @@
 
 use crate::installed;
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use serde_json::Value;
-use std::{net::TcpStream, process::Stdio};
-use support::{
+use daemon_tests_support::{
     PATIENCE, eventually, free_port, new_token,
     setups::spans::{PARENT, TRACE, allow_all, call, hex, mirror, traceparent},
 };
+use serde_json::Value;
+use std::{net::TcpStream, process::Stdio};
 
 #[test]
 fn a_span_arrives_at_a_real_receiver_as_the_child_of_the_clients() {
     let program = installed::oteltap();
     let (server, token, port) = (mirror(), new_token(), free_port());
-    let receiver = support::program(program)
+    let receiver = daemon_tests_support::program(program)
         .args(["--port", &port.to_string(), "--await-span", "tools/call .*"])
         .stdin(Stdio::null())
         .stdout(Stdio::piped())

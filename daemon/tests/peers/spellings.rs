@@ -1,8 +1,8 @@
 //! The guess of risk does not depend on how a real SDK spells a schema.
 
 use crate::installed::spelling_servers;
+use daemon_tests_support::{program, tollgate_binary};
 use serde_json::{Value, json};
-use support::{program, tollgate_binary};
 
 /// The risk and the harmful values of each group of tools: a selector, a flag, one of them inside
 /// another value, and harmless models.

@@ -1,12 +1,12 @@
 //! `tollgate wrap` with official clients and servers.
 
 use crate::installed;
-use serde_json::json;
-use support::{
+use daemon_tests_support::{
     piped::denial,
     setups::wrap::{Home, demo, limited},
     tollgate_binary, upstream,
 };
+use serde_json::json;
 
 #[test]
 fn official_clients_of_both_eras_use_wrapped_commands_and_urls() {

@@ -7,16 +7,16 @@ mod grants;
 mod in_cluster;
 mod people;
 
-use rustix::process::Signal;
-use serde_json::{Value, json};
-use support::{
+use daemon_tests_support::{
     approver::Approver,
     issuer::Issuer,
     setups::admin_tls::{Authority, Issued, Secured},
     *,
 };
+use loadtest_server::{Rng, Running};
+use rustix::process::Signal;
+use serde_json::{Value, json};
 use tempfile::TempDir;
-use test_server::{Rng, Running};
 
 const STEPS: usize = 40;
 const ROLES: [&str; 4] = ["viewer", "approver", "operator", "admin"];

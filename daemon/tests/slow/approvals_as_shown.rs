@@ -1,7 +1,6 @@
 //! An approver on another node can read all of a large argument.
 
-use serde_json::json;
-use support::{
+use daemon_tests_support::{
     Gate,
     approver::Approver,
     ask,
@@ -11,6 +10,7 @@ use support::{
     setups::held_calls::{always, files, state},
     told, upstream,
 };
+use serde_json::json;
 
 fn script() -> String {
     format!("{}rm -r data", "echo fine\n".repeat(30_000))

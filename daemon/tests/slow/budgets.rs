@@ -1,15 +1,15 @@
 //! Budgets, usage and limits on equal calls in a cluster.
 
-use rustix::process::Signal;
-use serde_json::{Value, json};
-use std::{collections::BTreeSet, time::Duration};
-use support::{
+use daemon_tests_support::{
     nodes::{Node, four_patient},
     operator::Operator,
     setups::{stored::assert_has, webhooks::Receiver},
     *,
 };
-use test_server::{Rng, Running};
+use loadtest_server::{Rng, Running};
+use rustix::process::Signal;
+use serde_json::{Value, json};
+use std::{collections::BTreeSet, time::Duration};
 
 const DAY_MS: u64 = 86_400_000;
 
@@ -207,7 +207,8 @@ fn each_day_of_a_month_has_what_the_server_counted_or_is_marked_and_only_a_kill_
             }
         }
         let recorder = server.recorder();
-        let cost = proto::limit::Scale::Micro.show(recorder.count("echo") as u64 * cents * 10_000);
+        let cost =
+            proto_ledger::limit::Scale::Micro.show(recorder.count("echo") as u64 * cents * 10_000);
         expected.push((recorder.calls().len() as u64, cost, was_killed));
         nodes[1..].iter_mut().for_each(stop);
         if day == DAYS / 2 {

@@ -1,14 +1,14 @@
 //! Several nodes, formed with the commands that docs/src/cluster.md gives, and what operators do to them.
 
+use daemon_tests_support::{
+    pause,
+    setups::shipped_cluster::{LONG, World, terminal},
+    system_time, within,
+};
 use serde_json::{Value, json};
 use std::{
     fs,
     time::{Duration, UNIX_EPOCH},
-};
-use support::{
-    pause,
-    setups::shipped_cluster::{LONG, World, terminal},
-    system_time, within,
 };
 
 /// Enough of a minute's window must be left for what is about to be counted.

@@ -1,11 +1,11 @@
 //! The era in which a command is spoken to (docs/src/protocol.md#the-bridge).
 
-use serde_json::json;
-use support::{
+use daemon_tests_support::{
     Client, Gate, Token,
     calls::{askable, config, text},
     eventually, new_token,
 };
+use serde_json::json;
 
 /// A server that keeps the era of its last greeting, and whose tool `who` answers with that era and the id of its process.
 /// `$1` is what it does at `server/discover` or `initialize`, and `$2` is how long it takes to start.

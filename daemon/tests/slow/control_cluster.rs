@@ -1,12 +1,12 @@
 //! The control plane on several nodes: what is put on one holds on all, and a node that is cut off refuses what it cannot
 //! vouch for.
 
-use serde_json::json;
-use std::{process::Output, time::Duration};
-use support::{
+use daemon_tests_support::{
     nodes::{Node, four},
     *,
 };
+use serde_json::json;
+use std::{process::Output, time::Duration};
 
 /// Longer than the nodes' `freshness_max`.
 const STALE_AFTER: Duration = Duration::from_millis(1_100);

@@ -1,7 +1,6 @@
 //! An answer or a task that the gateway does not know is refused or charged, after a wait for other nodes.
 
-use serde_json::{Value, json};
-use support::{
+use daemon_tests_support::{
     calls::{config, only, text},
     piped::denial,
     setups::{
@@ -11,7 +10,8 @@ use support::{
     ways::World,
     *,
 };
-use test_server::Eras;
+use loadtest_server::Eras;
+use serde_json::{Value, json};
 
 fn budget() -> Value {
     json!({ "ask": { "limits": [{ "counter": "spent", "window": "366d", "max": 100, "increment_from": "args.amount" }] } })

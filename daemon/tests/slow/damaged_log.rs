@@ -1,12 +1,12 @@
 //! A node whose Raft log is torn or damaged, and the ways back that its message names.
 
-use rustix::process::Signal;
-use serde_json::json;
-use std::{fs, path::PathBuf};
-use support::{
+use daemon_tests_support::{
     nodes::{Node, four},
     *,
 };
+use rustix::process::Signal;
+use serde_json::json;
+use std::{fs, path::PathBuf};
 
 fn files(url: &str) -> String {
     let policy = inline("p", &json!({ "version": "1", "default": "allow" }));
@@ -120,7 +120,7 @@ fn a_single_node_comes_back_from_a_snapshot_or_its_sound_part_and_is_told_what_t
     done(&gate, &["grant", "revoke", "early"]);
     let snapshot = node.state.path().join("snapshot");
     let snapshot = snapshot.to_str().unwrap();
-    let minute = || proto::time::rfc3339(unix_ms() - 30_000)[..17].to_owned();
+    let minute = || proto_ledger::time::rfc3339(unix_ms() - 30_000)[..17].to_owned();
     let before = minute();
     done(&gate, &["cluster", "snapshot", snapshot]);
     done(&gate, &["grant", "revoke", "late"]);

@@ -1,13 +1,13 @@
 //! The agents of `tollgate demo` fill its dashboard.
 
-use serde_json::json;
-use std::time::Duration;
-use support::{
+use daemon_tests_support::{
     dashboard::{Tab, between},
     eventually, pause,
     setups::demo::Demo,
     tollgate,
 };
+use serde_json::json;
+use std::time::Duration;
 
 #[test]
 fn the_link_works_again_and_again_and_agents_work_only_once_it_is_opened() {

@@ -1,10 +1,10 @@
 //! The figures of all nodes, for charts (docs/src/metrics.md#figures).
 
-use daemon::metrics::latency_quantile_us;
-use serde_json::json;
-use support::{
+use daemon_base::metrics::latency_quantile_us;
+use daemon_tests_support::{
     calls::config, eventually, free_port, new_token, nodes::four, operator::figures, upstream,
 };
+use serde_json::json;
 
 #[test]
 fn any_voter_adds_up_all_nodes_and_names_one_that_is_not_heard() {

@@ -1,12 +1,12 @@
 //! A gateway with little memory serves and revokes despite large patterns and renamed tools.
 
-use serde_json::{Value, json};
-use std::fs;
-use support::{
+use daemon_tests_support::{
     scripted::{http, raw_server},
     setups::files::{capped, create, revoke},
     *,
 };
+use serde_json::{Value, json};
+use std::fs;
 
 fn with_patterns(patterns: impl Iterator<Item = String>) -> String {
     let rule = |(i, pattern)| {

@@ -1,8 +1,6 @@
 //! One approval is one execution on three nodes, also when the leader is lost.
 
-use serde_json::{Value, json};
-use std::thread::scope;
-use support::{
+use daemon_tests_support::{
     Client,
     approver::Approver,
     ask,
@@ -13,6 +11,8 @@ use support::{
     setups::held_calls::{again, always, files, state},
     told, upstream,
 };
+use serde_json::{Value, json};
+use std::thread::scope;
 
 /// Sends the call to these nodes at once, each until it has a final answer, while `meanwhile` runs.
 fn race(

@@ -1,11 +1,11 @@
 //! An approved call can answer its server's question once, on every way in.
 
-use serde_json::{Value, json};
-use std::thread::scope;
-use support::{
+use daemon_tests_support::{
     calls::text,
     setups::held_ways::{on_every_way, params, received},
 };
+use serde_json::{Value, json};
+use std::thread::scope;
 
 #[test]
 fn the_servers_own_question_is_answered_once_without_a_second_yes() {

@@ -1,9 +1,9 @@
 //! Upstreams that hang, die, flood, lie or redirect: the client always gets an answer or a broken connection, in time.
 
+use daemon_tests_support::*;
+use loadtest_server::{Fault, Options, Reply as Form, Upstream};
 use serde_json::json;
 use std::io::{BufReader, Write};
-use support::*;
-use test_server::{Fault, Options, Reply as Form, Upstream};
 
 const BOUNDS: &str = "bounds:\n  upstream_timeout: 2s\n  reply_bytes: 1MiB\n";
 

@@ -1,10 +1,10 @@
 //! Whatever a server does to the reply of `tools/list`, no client learns the name of a hidden tool.
 
 use clap::ValueEnum as _;
+use daemon_tests_support::*;
+use loadtest_server::{Encoding, Fault, Options, Reply as Form, Upstream};
 use serde_json::json;
 use std::io::{BufReader, Read as _, Write as _};
-use support::*;
-use test_server::{Encoding, Fault, Options, Reply as Form, Upstream};
 
 /// Hidden, and first on the list of a server that has only these two.
 const HIDDEN: &str = "delete_account";

@@ -1,12 +1,12 @@
 //! Nodes without calls leave their disks alone, and count the next call as exactly as any other.
 
-use std::path::PathBuf;
-use support::{
+use daemon_tests_support::{
     Gate, new_token,
     nodes::four,
     setups::idle::{MAX, denials, files, quiet},
     upstream,
 };
+use std::path::PathBuf;
 
 #[test]
 fn idle_voters_and_their_lease_client_write_nothing_and_keep_a_limit_across_the_pause() {

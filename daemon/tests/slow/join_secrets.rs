@@ -1,14 +1,14 @@
 //! Clusters that form and repair themselves with join secrets (docs/src/cluster.md#without-an-operator).
 
+use daemon_tests_support::{nodes::Node, *};
+use loadtest_server::Running;
 use serde_json::{Value, json};
 use std::{
     fs,
     path::PathBuf,
     process::{Child, Stdio},
 };
-use support::{nodes::Node, *};
 use tempfile::TempDir;
-use test_server::Running;
 
 const MAX: usize = 40;
 

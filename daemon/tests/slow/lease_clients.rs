@@ -2,10 +2,10 @@
 //! benches/README.md has the figures that these tests print.
 
 use crate::link::Link;
+use daemon_tests_support::{nodes::Node, *};
+use loadtest_server::Running;
 use serde_json::{Value, json};
 use std::{path::Path, thread::scope, time::Duration};
-use support::{nodes::Node, *};
-use test_server::Running;
 
 /// One voter and, at the end of a link, a lease client. Both serve the same grants.
 struct Pair {

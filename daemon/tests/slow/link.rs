@@ -1,5 +1,6 @@
 //! A link with a chosen delay and loss: a relay on loopback for the datagrams to one port.
 
+use daemon_tests_support::{clock, pause};
 use std::{
     collections::BTreeMap,
     net::{SocketAddr, UdpSocket},
@@ -10,7 +11,6 @@ use std::{
     },
     time::{Duration, Instant},
 };
-use support::{clock, pause};
 
 /// How often a thread looks whether the link has ended.
 const PAUSE: Duration = Duration::from_millis(100);
@@ -85,7 +85,7 @@ impl Relay {
             let Ok((length, from)) = socket.recv_from(&mut buffer) else {
                 continue;
             };
-            if proto::rng::next(&mut random) % 100 >= self.loss_percent {
+            if proto_ledger::rng::next(&mut random) % 100 >= self.loss_percent {
                 pass_on(
                     from,
                     (clock::instant() + self.delay, buffer[..length].to_vec()),

@@ -1,5 +1,10 @@
 //! A server that hangs at `/mcp` does not affect the others.
 
+use daemon_tests_support::{
+    calls::{Open, askable, command, config, names, text},
+    setups::merged::with_tools,
+    *,
+};
 use serde_json::json;
 use std::{
     net::TcpListener,
@@ -7,11 +12,6 @@ use std::{
         Arc,
         atomic::{AtomicBool, Ordering::Relaxed},
     },
-};
-use support::{
-    calls::{Open, askable, command, config, names, text},
-    setups::merged::with_tools,
-    *,
 };
 
 #[test]

@@ -1,5 +1,14 @@
 //! A session at `/mcp` whose requests come to different nodes.
 
+use daemon_tests_support::{
+    ask,
+    calls::{EVENTS, Open, accept, askable, command, config, listening, names, text},
+    eventually, hang, new_token,
+    nodes::{at, four},
+    pause,
+    played::{Played, played, tools},
+    scripted::reply,
+};
 use serde_json::{Value, json};
 use std::{
     io::Write,
@@ -10,15 +19,6 @@ use std::{
         mpsc,
     },
     time::Duration,
-};
-use support::{
-    ask,
-    calls::{EVENTS, Open, accept, askable, command, config, listening, names, text},
-    eventually, hang, new_token,
-    nodes::{at, four},
-    pause,
-    played::{Played, played, tools},
-    scripted::reply,
 };
 
 /// A server that asks on the session's own stream, and answers a call as JSON once it has the client's answer.
@@ -230,7 +230,7 @@ fn a_change_that_one_node_hears_in_a_session_outdates_the_lists_of_all() {
 
 #[test]
 fn a_session_that_is_deleted_while_it_opens_is_ended_at_its_server() {
-    use support::legacy_server::{Server, ordinary_with};
+    use daemon_tests_support::legacy_server::{Server, ordinary_with};
 
     // The method whose reply is held back, and the id that the server gives to sessions.
     let stage = Arc::new(Mutex::new((None::<&str>, 0)));
@@ -260,7 +260,7 @@ fn a_session_that_is_deleted_while_it_opens_is_ended_at_its_server() {
         first.legacy_call("s_echo", json!({}));
         *stage.lock().unwrap() = (Some(method), id);
         let bytes = client.bytes("POST", &[], call.to_string().as_bytes());
-        let pending = support::Pending::send(client.address, bytes);
+        let pending = daemon_tests_support::Pending::send(client.address, bytes);
         eventually("the handshake has begun", || arrivals.try_recv().is_ok());
         let pending = stays.then_some(pending);
         assert_eq!(

@@ -1,13 +1,13 @@
 //! Sessions on any node (docs/src/protocol.md#sessions).
 
-use serde_json::{Value, json};
-use support::{
+use daemon_tests_support::{
     Client, ask,
     calls::{Open, command, config, only, text},
     eventually, free_port, new_token,
     nodes::{Node, RESTARTED, at, four},
 };
-use test_server::Eras;
+use loadtest_server::Eras;
+use serde_json::{Value, json};
 
 /// Calls once through each node, and returns how many calls were told of a loss.
 #[track_caller]

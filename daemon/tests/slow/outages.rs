@@ -1,11 +1,11 @@
 //! What operators are told when a part of the cluster is missing: what is wrong, and what to do.
 
 use cluster::{handle::Settings, node};
-use std::{fs, sync::Arc};
-use support::{
+use daemon_tests_support::{
     setups::shipped_cluster::{LONG, World, terminal},
     *,
 };
+use std::{fs, sync::Arc};
 
 fn config(node: &str) -> String {
     format!("config/cluster/{node}.yaml")
@@ -56,6 +56,11 @@ fn without_a_majority_every_node_names_the_voters_to_start() {
                 .find(|line| line.starts_with(&format!("{name} ")));
             let row = row.unwrap_or_else(|| panic!("no {name} in {shown}"));
             assert_eq!(!row.ends_with("UNREACHABLE"), reachable, "{shown}");
+        }
+        // Counters are still shown, but no quota can be leased.
+        for words in [&["show"][..], &["show", "img2img", "--json"], &["top", "3"]] {
+            let output = world.tollgate(&[&["limits"], words, &["-c", &config]].concat());
+            assert_eq!(output.status.code(), Some(1), "{}", told(&output));
         }
         let gateway = told(&world.tollgate(&["status", "-c", &config]));
         assert!(gateway.contains(missing), "{gateway}");
@@ -160,7 +165,7 @@ fn a_cluster_that_waits_for_its_clock_says_so_until_the_clock_is_accepted() {
     let data = state.path().join("data");
     // Ten days ago by its clock, a node served here.
     let past = || {
-        let mut now = daemon::clock::now();
+        let mut now = daemon_base::clock::now();
         now.unix_ms = unix_ms() - 10 * 86_400_000;
         now
     };

@@ -1,10 +1,10 @@
 //! The model behind the policy editor: rows are read from a document's text, and written back as small edits of it.
 
-use daemon::policy_form::{
+use daemon_config::policy_form::{
     ALL_TOOLS, Action, EMPTY, Effect, Field, PolicyForm, PolicySection, Row,
 };
+use daemon_tests_support::setups::policy_form::{GUARDED, RICH, change, read, shipped};
 use serde_json::json;
-use support::setups::policy_form::{GUARDED, RICH, change, read, shipped};
 
 /// What a policy decides about some calls of a tool, and what it charges.
 fn decisions(form: &PolicyForm, tool: &str) -> Vec<(&'static str, Vec<String>)> {

@@ -1,9 +1,9 @@
 //! Switching the actions of rows in the editor loses no key.
 
-use daemon::policy_form::{Action, Limit, PolicyForm, PolicySection, Row};
+use daemon_config::policy_form::{Action, Limit, PolicyForm, PolicySection, Row};
+use daemon_tests_support::setups::policy_form::{GUARDED, shipped};
+use loadtest_server::Rng;
 use proto::policy::report;
-use support::setups::policy_form::{GUARDED, shipped};
-use test_server::Rng;
 
 const CAREFUL: &str = r#"
 version: "1"

@@ -1,19 +1,19 @@
 //! What becomes of a killed node's quota.
 
-use rustix::process::Signal;
-use serde_json::{Value, json};
-use std::time::Duration;
-use support::{
+use daemon_tests_support::{
     setups::quota::{MAX, policy, shown},
     *,
 };
+use rustix::process::Signal;
+use serde_json::{Value, json};
+use std::time::Duration;
 
 fn number(value: &Value) -> u64 {
     value.as_str().unwrap().parse().unwrap()
 }
 
 /// Calls until the limit denies, and returns how many calls were executed in all.
-fn use_up(upstream: &test_server::Running, client: &Client) -> u64 {
+fn use_up(upstream: &loadtest_server::Running, client: &Client) -> u64 {
     let mut denied = 0;
     while denied < 5 {
         match client.call("echo", json!({})).denial().as_deref() {

@@ -1,15 +1,15 @@
 //! A removal that would leave no reachable majority is refused, and a pending one can be cancelled
 //! (docs/src/scale.md).
 
-use rustix::process::Signal;
-use serde_json::Value;
-use support::{
+use daemon_tests_support::{
     dashboard::Tab,
     nodes::{Node, four_patient},
     operator::Operator,
     setups::stored::assert_has,
     *,
 };
+use rustix::process::Signal;
+use serde_json::Value;
 
 const FILES: &str = "servers: { s: { url: 'http://127.0.0.1:1/mcp' } }\n";
 

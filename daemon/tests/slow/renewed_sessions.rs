@@ -1,7 +1,9 @@
 //! A call that outlasts the input of `connect` gets an error.
 
+use daemon_tests_support::{
+    piped::Piped, program, setups::renewed_sessions::server, tollgate_binary,
+};
 use serde_json::json;
-use support::{piped::Piped, program, setups::renewed_sessions::server, tollgate_binary};
 
 #[test]
 fn a_call_that_outlasts_the_input_of_connect_gets_an_error_and_the_command_fails() {

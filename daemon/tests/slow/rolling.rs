@@ -1,8 +1,8 @@
 //! What a healthy cluster delivers of a rolling limit.
 
+use daemon_tests_support::{calls::config, nodes::voter_and_two_clients, *};
 use serde_json::json;
 use std::time::Duration;
-use support::{calls::config, nodes::voter_and_two_clients, *};
 
 const MAX: usize = 30;
 const WINDOWS: usize = 10;

@@ -1,8 +1,6 @@
 //! Room for a team: the defaults, who makes room for whom, and how a refusal is told (docs/src/protocol.md#bounds-on-sessions).
 
-use serde_json::{Value, json};
-use std::collections::HashSet;
-use support::{
+use daemon_tests_support::{
     Client, Gate,
     calls::{config, listening, only, process},
     eventually, runs,
@@ -10,7 +8,9 @@ use support::{
         bounds_reached, commands, gate, list, session, session_with_roots, status, together,
     },
 };
-use test_server::Eras;
+use loadtest_server::Eras;
+use serde_json::{Value, json};
+use std::collections::HashSet;
 
 /// Runs `each` for all items, so many at once that their processes start in time on a busy machine: each start executes the
 /// binary, which is slow without optimisation.
@@ -147,7 +147,7 @@ fn a_command_that_hangs_at_its_start_holds_up_only_the_first_session_with_roots(
     assert!(list(&session_with_roots(&gate, "", &tokens[0])).contains("has not answered"));
     // A session that waited for all of this would outlast the test's patience.
     gate.rewrite(&(config(&servers, &json!({}), &[&tokens[0]]) + "bounds: { list_wait: 1m }\n"));
-    support::operator::reload(&gate);
+    daemon_tests_support::operator::reload(&gate);
     eventually("the other server is listed", || {
         list(&session_with_roots(&gate, "", &tokens[0])).contains("s0_who")
     });

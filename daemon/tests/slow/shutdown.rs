@@ -1,12 +1,12 @@
 //! What a drain does with new and idle connections.
 
+use daemon_tests_support::{calls::allow, *};
 use rustix::process::Signal;
 use serde_json::json;
 use std::{
     io::{BufReader, ErrorKind, Write},
     net::TcpStream,
 };
-use support::{calls::allow, *};
 
 /// Whether the gateway's address refuses connections, which tells a load balancer that it may try another node.
 fn refuses(gate: &Gate) -> bool {

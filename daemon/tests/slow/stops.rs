@@ -1,17 +1,17 @@
 //! `tollgate stop` and `tollgate resume` (docs/src/roles.md#stop).
 
+use daemon_tests_support::{
+    nodes::{Node, four},
+    operator::done,
+    setups::stops::{echo, files},
+    *,
+};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 use std::{
     sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst},
     thread,
     time::Duration,
-};
-use support::{
-    nodes::{Node, four},
-    operator::done,
-    setups::stops::{echo, files},
-    *,
 };
 
 #[test]
@@ -63,8 +63,9 @@ fn under_load_no_node_that_has_confirmed_admits_a_call_and_one_that_is_cut_off_i
             .iter()
             .all(|call| call.arguments["late"] == false)
     );
-    let tab =
-        support::dashboard::Tab::follow(done(others[0], &["dashboard"]).lines().next().unwrap());
+    let tab = daemon_tests_support::dashboard::Tab::follow(
+        done(others[0], &["dashboard"]).lines().next().unwrap(),
+    );
     eventually("the Cluster screen warns", || {
         tab.page("cluster").contains("A voter is not heard:")
     });

@@ -1,8 +1,8 @@
 //! Nodes that have left the cluster, or whose clock is wrong (docs/src/cluster.md).
 
+use daemon_tests_support::{ask, calls::config, free_port, new_token, nodes::Node, told, upstream};
 use rustix::process::Signal;
 use serde_json::json;
-use support::{ask, calls::config, free_port, new_token, nodes::Node, told, upstream};
 
 #[test]
 fn a_node_that_was_removed_unheard_is_named_until_an_operator_forgets_it() {

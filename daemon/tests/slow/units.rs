@@ -7,14 +7,15 @@ use cluster::{
     join::JoinRequest,
     setup,
 };
-use daemon::{clock, limiter::Limiter};
-use proto::{
+use daemon_base::clock;
+use daemon_core::state::limiter::Limiter;
+use proto::policy::Code;
+use proto_ledger::{
     command::Role,
     limit::{
         Charge, CounterKey, Identity, Kind, Limit, OnUnreachable, Outcome, RefundOn, Scale, Scope,
         Settled, Window,
     },
-    policy::Code,
 };
 use std::{
     net::{SocketAddr, UdpSocket},

@@ -1,16 +1,16 @@
 //! Routine work on a cluster fails no call and loses no data (docs/src/scale.md,
 //! docs/src/restore.md).
 
-use rustix::process::Signal;
-use serde_json::{Value, json};
-use std::{collections::BTreeSet, fs};
-use support::{
+use daemon_tests_support::{
     nodes::{Node, four_patient},
     operator::Operator,
     setups::{stored::assert_has, webhooks::Receiver},
     *,
 };
-use test_server::Running;
+use loadtest_server::Running;
+use rustix::process::Signal;
+use serde_json::{Value, json};
+use std::{collections::BTreeSet, fs};
 
 const DAY_MS: u64 = 86_400_000;
 

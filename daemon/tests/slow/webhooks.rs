@@ -1,11 +1,11 @@
 //! A webhook is called once, also when the leader changes.
 
-use serde_json::{Value, json};
-use support::{
+use daemon_tests_support::{
     nodes::four,
     setups::webhooks::{Receiver, config, held},
     *,
 };
+use serde_json::{Value, json};
 
 #[test]
 fn slack_gets_an_agents_words_as_text_and_a_new_leader_does_not_repeat_them() {
@@ -32,7 +32,7 @@ fn slack_gets_an_agents_words_as_text_and_a_new_leader_does_not_repeat_them() {
     // The second is sent once the delivery of the first is recorded.
     let second = held(nodes[3].gate(), &token, "second");
     slack.wait_for(2);
-    let leads = |node: &support::nodes::Node| {
+    let leads = |node: &daemon_tests_support::nodes::Node| {
         told(&ask(node.gate(), &["status", "--json"])).contains("\"leads\":true")
     };
     assert!(

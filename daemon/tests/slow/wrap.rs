@@ -1,8 +1,6 @@
 //! `wrap` with a stuck server, a slow reader, and lines beyond its bound.
 
-use serde_json::json;
-use std::{fs, process::Stdio, time::Duration};
-use support::{
+use daemon_tests_support::{
     piped::Piped,
     setups::{
         room::together,
@@ -10,6 +8,8 @@ use support::{
     },
     *,
 };
+use serde_json::json;
+use std::{fs, process::Stdio, time::Duration};
 
 #[test]
 fn a_stuck_server_ends_when_only_the_launcher_of_wrap_is_killed() {
@@ -89,9 +89,9 @@ fn a_reader_that_pauses_after_the_end_of_the_input_gets_every_result() {
 #[cfg(target_os = "linux")]
 #[test]
 fn a_call_outlasts_a_network_that_is_away_for_longer_than_a_replica_may_be() {
+    use daemon_tests_support::legacy_server::{Server, ordinary};
     use socket2::{SockFilter, SockRef};
     use std::{net::TcpStream, sync::Mutex};
-    use support::legacy_server::{Server, ordinary};
 
     /// The filter `ret #0` drops each packet before TCP could acknowledge it.
     const DROP_ALL: SockFilter = SockFilter::new(6, 0, 0, 0);

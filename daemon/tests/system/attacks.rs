@@ -1,8 +1,8 @@
 //! The memory of a gateway that is sent unfinished bodies.
 
+use daemon_tests_support::{Gate, inline, new_token, open, upstream};
 use serde_json::json;
 use std::io::Write;
-use support::{Gate, inline, new_token, open, upstream};
 
 #[test]
 fn unfinished_bodies_of_many_connections_leave_memory_for_others() {

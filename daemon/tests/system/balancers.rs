@@ -5,7 +5,11 @@ mod affinity;
 
 pub use affinity::enable_affinity;
 
-use proto::time::rfc3339;
+use daemon_tests_support::{
+    setups::shipped_cluster::{TOKEN, World},
+    *,
+};
+use proto_ledger::time::rfc3339;
 use serde_json::{Value, json};
 use socket2::{Domain, Socket, Type};
 use std::{
@@ -18,10 +22,6 @@ use std::{
         atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
     },
     time::Duration,
-};
-use support::{
-    setups::shipped_cluster::{TOKEN, World},
-    *,
 };
 
 const NODES: [&str; 3] = ["a", "b", "c"];
@@ -142,7 +142,10 @@ fn call_on(
                 let after = clock::since(began);
                 let lost =
                     format!("{name}, {kind:?}, call of {call_ms} ms, after {after:?}: {why}");
-                println!("{}: lost: {lost}", rfc3339(daemon::clock::now().unix_ms));
+                println!(
+                    "{}: lost: {lost}",
+                    rfc3339(daemon_base::clock::now().unix_ms)
+                );
                 tally.lost.lock().unwrap().push(lost);
             }
         }
@@ -193,7 +196,7 @@ fn connect_from(last: u8, balancer: SocketAddr) -> BufReader<TcpStream> {
 
 /// Restarts each node in turn, so many times, while clients call a tool with these limits through both balancers.
 fn restart_in_turn(mut world: World, rounds: usize, limits: &Value) {
-    let old = support::calls::only(test_server::Eras::Legacy);
+    let old = daemon_tests_support::calls::only(loadtest_server::Eras::Legacy);
     let policy =
         json!({ "version": "1", "default": "deny", "tools": { "slow": { "limits": limits } } });
     fs::write(
@@ -281,7 +284,7 @@ fn no_call_is_lost_with_affinity_while_the_nodes_restart_in_turn() {
 }
 
 #[test]
-#[ignore = "takes seven minutes and a quiet machine: the same with a limit, ten times"]
+#[ignore = "run by .ci/long fleet: the same with a limit, ten times"]
 fn no_call_is_lost_in_ten_rounds_of_restarts() {
     let never_reached =
         json!({ "counter": "calls", "window": "week", "max": 10_000_000, "scope": "grant" });

@@ -1,8 +1,8 @@
 //! Servers that are commands: what they are given, and what operators are told when they cannot run.
 
+use daemon_tests_support::*;
 use serde_json::{Value, json};
 use std::{fs, process::Command};
-use support::*;
 
 /// An MCP server whose name is its argument.
 const NAMED: &str = r#"

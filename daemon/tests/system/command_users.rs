@@ -1,5 +1,6 @@
 //! Commands have users of their own: a hostile one gets nothing of the gateway, however that was started.
 
+use daemon_tests_support::*;
 use rustix::process::Signal;
 use serde_json::{Value, json};
 use std::{
@@ -7,7 +8,6 @@ use std::{
     os::unix::fs::{MetadataExt as _, PermissionsExt},
     path::{Path, PathBuf},
 };
-use support::*;
 
 const HOSTILE: &str = include_str!("../peers/hostile.py");
 
@@ -237,7 +237,7 @@ fn a_configuration_with_root_or_with_two_users_does_not_load() {
         let path = dir.path().join("tollgate.yaml");
         let config = format!("servers: {{ s: {{ command: cat, {server} }} }}\n");
         std::fs::write(&path, config).unwrap();
-        let Err(problems) = daemon::config::load(&path, 1) else {
+        let Err(problems) = daemon_config::load(&path, 1) else {
             panic!("{server} was accepted");
         };
         assert_eq!(problems.len(), 1, "{problems:?}");

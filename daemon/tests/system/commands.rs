@@ -1,7 +1,7 @@
 //! `check --live` with a command that runs as a user of its own.
 
+use daemon_tests_support::{operator::out, *};
 use serde_json::json;
-use support::{operator::out, *};
 
 #[test]
 fn a_misspelt_tool_is_found_where_the_servers_are() {

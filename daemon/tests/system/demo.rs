@@ -1,7 +1,7 @@
 //! The lines that the demo prints work with curl.
 
+use daemon_tests_support::{program, setups::demo::Demo};
 use serde_json::Value;
-use support::{program, setups::demo::Demo};
 
 #[test]
 fn the_curl_line_works_as_pasted_and_so_does_the_one_that_shows_a_rule() {

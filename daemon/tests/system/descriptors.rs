@@ -1,12 +1,12 @@
 //! A gateway that runs short of connections or of open files.
 
-use rustix::process::{Pid, Resource, Rlimit, prlimit};
-use serde_json::json;
-use std::{io::Read, net::TcpStream};
-use support::{
+use daemon_tests_support::{
     calls::{allow, call_on, exchange},
     *,
 };
+use rustix::process::{Pid, Resource, Rlimit, prlimit};
+use serde_json::json;
+use std::{io::Read, net::TcpStream};
 
 /// A connection that the gateway has accepted, without a grant.
 fn anonymous(gate: &Gate) -> TcpStream {

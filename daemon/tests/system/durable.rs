@@ -1,14 +1,14 @@
 //! A command inherits nothing of the ledger, and a full disk ends the gateway.
 
+use daemon_tests_support::{
+    setups::durable::{call, policy},
+    *,
+};
 use serde_json::json;
 use std::{
     fs::{self, File},
     io::Write,
     path::{Path, PathBuf},
-};
-use support::{
-    setups::durable::{call, policy},
-    *,
 };
 
 /// Files under this directory that a process has open.

@@ -1,7 +1,7 @@
 //! Completion in a real Bash.
 
+use daemon_tests_support::{program, told, tollgate};
 use std::fs;
-use support::{program, told, tollgate};
 
 #[test]
 fn bash_completes_commands_and_flags_but_no_hidden_command() {

@@ -1,11 +1,11 @@
 //! The command of one release with the gateway of another, both real.
 
+use daemon_tests_support::{operator::Operator, *};
 use serde_json::{Value, json};
 use std::{
     path::{Path, PathBuf},
     process::Command,
 };
-use support::{operator::Operator, *};
 use tempfile::TempDir;
 
 /// The binary of the last release if `back` is 1, or of the one before it if it is 2.
@@ -130,7 +130,7 @@ fn nodes_of_an_older_release_are_refused_and_named() {
         "servers: {{ s: {{ url: '{}' }} }}\n{sections}",
         upstream.url()
     );
-    let mut nodes = support::nodes::four_of(&earlier_release(2), &files);
+    let mut nodes = daemon_tests_support::nodes::four_of(&earlier_release(2), &files);
     let mut upgrade = |at: usize| {
         nodes[at].kill();
         nodes[at].program = tollgate_binary().into();

@@ -2,10 +2,10 @@
 //! and what they print on standard output must be the same.
 
 use crate::neighbours::previous;
+use daemon_tests_support::*;
 use serde::Deserialize;
 use serde_json::json;
 use std::{collections::BTreeMap, fs, path::Path};
-use support::*;
 
 /// `up` and `down` start and stop the gateway of `gate/tollgate.yaml`, which `$C` names.
 const PRELUDE: &str = r#"

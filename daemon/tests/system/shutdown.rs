@@ -1,5 +1,6 @@
 //! A drain on Linux resets no connection.
 
+use daemon_tests_support::{calls::allow, *};
 use rustix::process::Signal;
 use serde_json::json;
 use std::{
@@ -8,7 +9,6 @@ use std::{
     process::Command,
     sync::atomic::{AtomicBool, Ordering::Relaxed},
 };
-use support::{calls::allow, *};
 
 #[test]
 fn every_connection_that_was_accepted_gets_its_reply() {

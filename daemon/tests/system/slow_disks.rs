@@ -1,9 +1,9 @@
 //! Gateways whose syncs take 500 ms deny nothing, and name their disks. A leader whose disk hangs
 //! hands over.
 
+use daemon_tests_support::{nodes::Node, *};
 use serde_json::{Value, json};
 use std::{fs, thread::scope, time::Duration};
-use support::{nodes::Node, *};
 use tempfile::TempDir;
 
 const CALLS: usize = 60;

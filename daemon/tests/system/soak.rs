@@ -1,12 +1,12 @@
 //! Everything at once for some seconds; afterwards nothing is left over and every request is accounted for.
 
+use daemon_tests_support::*;
 use serde_json::json;
 use std::{
     io::Write,
     sync::atomic::{AtomicUsize, Ordering::Relaxed},
     time::Duration,
 };
-use support::*;
 
 const FOR: Duration = Duration::from_secs(6);
 

@@ -1,7 +1,7 @@
 //! The transcripts of the tutorials are what the commands print.
 
+use daemon_tests_support::{program, told, tollgate_binary};
 use std::path::Path;
-use support::{program, told, tollgate_binary};
 
 #[test]
 fn every_transcript_is_what_happens() {

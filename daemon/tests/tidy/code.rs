@@ -7,7 +7,7 @@ use std::io::Write as _;
 const UNSAFE: &[&str] = &[
     "proto/src/scan/simd/neon.rs",
     "proto/src/scan/simd/x86.rs",
-    "daemon/core/src/audit/journal.rs",
+    "daemon/base/src/audit/journal.rs",
 ];
 
 /// Longest Rust file, lines, the tests at its foot not counted.
@@ -25,7 +25,7 @@ const LONG: &[(&str, usize)] = &[
     ("cluster/src/replica.rs", 900),
     ("cluster/src/replica/leader.rs", 670),
     // What a node holds of one counter: its lease, its requests and whoever waits.
-    ("proto/src/limit/lease/holder.rs", 800),
+    ("proto/ledger/src/limit/lease/holder.rs", 800),
 ];
 
 /// A Rust file's code without comments and without what stands in quotes, so that only names are left.
@@ -136,7 +136,7 @@ fn consensus_transport_and_codec_are_named_only_in_cluster() {
         // The totals of usage travel between nodes too, but outside the log.
         let may = |path: &str| {
             path.starts_with("cluster/")
-                || (name, path) == ("bincode", "daemon/core/src/audit/totals/part.rs")
+                || (name, path) == ("bincode", "daemon/base/src/audit/totals/part.rs")
         };
         problems.extend(named_outside(name, may));
     }
@@ -154,32 +154,28 @@ fn only_the_composition_root_the_control_plane_the_limiter_the_admin_plane_and_c
     let mut problems = Vec::new();
     let may = |path: &str| {
         let rooms = [
-            "server",
-            "control",
-            "state/limiter",
-            "state/peers",
-            "state/storage",
-            "auth/credentials/store",
-            "auth/identity/directory",
-            "auth/own_tokens",
-            "auth/portal",
-            "rules/approvals",
-            "rules/budgets",
-            "state/usage",
-            "state/marks/store",
-            "state/pins/store",
-            "admin",
-            "base/hash",
-            "cli/cluster",
-        ]
-        .iter();
-        let mut rooms =
-            rooms.flat_map(|room| ["daemon", "daemon/core"].map(|top| format!("{top}/src/{room}")));
-        let inside = |room: &String| {
-            path.strip_prefix(room.as_str())
+            "daemon/src/server",
+            "daemon/src/cli/cluster",
+            "daemon/base/src/hash",
+            "daemon/admin/src",
+            "daemon/core/src/state/limiter",
+            "daemon/core/src/state/peers",
+            "daemon/core/src/state/storage",
+            "daemon/core/src/state/usage",
+            "daemon/core/src/state/marks/store",
+            "daemon/core/src/state/pins/store",
+            "daemon/core/src/auth/credentials/store",
+            "daemon/core/src/auth/identity/directory",
+            "daemon/core/src/auth/own_tokens",
+            "daemon/core/src/auth/portal",
+            "daemon/core/src/rules/approvals",
+            "daemon/core/src/rules/budgets",
+        ];
+        let inside = |room: &str| {
+            path.strip_prefix(room)
                 .is_some_and(|rest| rest.starts_with(['/', '.']))
         };
-        rooms.any(|room| inside(&room))
+        rooms.into_iter().any(inside)
             || path.starts_with("cluster/")
             || path.starts_with("benches/")
             // The limiter over three real voters; in a process of its own, for their logs are open in it.
@@ -189,8 +185,6 @@ fn only_the_composition_root_the_control_plane_the_limiter_the_admin_plane_and_c
             // The state in data directories and backups of earlier releases.
             || path == "daemon/tests/it/stored/ledger.rs"
             || path == "daemon/tests/it/durable/backed_up_keys.rs"
-            // The secret that limits are named with is in the node's data directory.
-            || path == "daemon/src/config/resolve/secrets.rs"
             // It names the module of those commands.
             || path == "daemon/src/cli/mod.rs"
     };
@@ -198,22 +192,6 @@ fn only_the_composition_root_the_control_plane_the_limiter_the_admin_plane_and_c
         for (line, before, after) in uses(&code_with(path, "cluster::"), "cluster") {
             if names_crate(before, after) {
                 problems.push(format!("{path}:{line}: names the crate `cluster`"));
-            }
-        }
-    }
-    none(problems);
-}
-
-#[test]
-fn proto_names_neither_the_daemon_nor_the_cluster() {
-    let mut problems = Vec::new();
-    let proto = files_ending(".rs").into_iter();
-    for path in proto.filter(|path| path.starts_with("proto/src/")) {
-        for name in ["daemon", "cluster", "loadtest"] {
-            for (line, before, after) in uses(&code_with(&path, name), name) {
-                if names_crate(before, after) {
-                    problems.push(format!("{path}:{line}: names the crate `{name}`"));
-                }
             }
         }
     }

@@ -145,7 +145,7 @@ fn selectors(expr: &str) -> Vec<(&str, Vec<(&str, &str)>)> {
 fn every_kind_of_trouble_has_a_metric_an_alert_and_a_row_in_the_manual() {
     use proto::admin::troubles::{BUDGET, FILES_DIFFER, KINDS};
     let alerts = read("config/alerts.yml");
-    let rendered = daemon::metrics::Metrics::new().render();
+    let rendered = daemon_base::metrics::Metrics::new().render();
     let manual = read("docs/src/metrics.md");
     for kind in KINDS {
         let series = match *kind {
@@ -155,7 +155,9 @@ fn every_kind_of_trouble_has_a_metric_an_alert_and_a_row_in_the_manual() {
         };
         // The gauge of budgets has a series only for a grant that has one.
         let is_exported = rendered.contains(&series)
-            || daemon::metrics::TABLE.iter().any(|row| row.name == series);
+            || daemon_base::metrics::TABLE
+                .iter()
+                .any(|row| row.name == series);
         assert!(is_exported, "{series} is not exported");
         let mut rules = alerts.split("- alert: ");
         let rule = rules.find(|rule| rule.lines().next() == Some(kind.alert));
@@ -180,7 +182,7 @@ fn alerts_watch_metrics_that_exist_and_say_what_to_do() {
         Some(doc::Value::List(list)) => list.clone(),
         _ => panic!("no {key}"),
     };
-    let rendered = daemon::metrics::Metrics::new().render();
+    let rendered = daemon_base::metrics::Metrics::new().render();
     let mut problems = Vec::new();
     for rule in list(&node, "groups")
         .iter()
@@ -198,7 +200,7 @@ fn alerts_watch_metrics_that_exist_and_say_what_to_do() {
         let selectors = selectors(&expr);
         assert!(!selectors.is_empty(), "{name}: {expr}");
         for (metric, labels) in selectors {
-            let row = daemon::metrics::TABLE
+            let row = daemon_base::metrics::TABLE
                 .iter()
                 .find(|row| row.name == metric || metric.strip_suffix("_bucket") == Some(row.name));
             let Some(row) = row else {

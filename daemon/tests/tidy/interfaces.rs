@@ -192,7 +192,7 @@ fn the_page_of_commands_has_every_command_flag_and_exit_code() {
             describe(command, command.get_name(), name == "tollgate", &mut page);
         }
         let _ = writeln!(page, "\n### Exit codes of {name}\n");
-        for code in exit_codes(&program, folders) {
+        for code in exit_codes(&program, &folders) {
             let known = EXIT_CODES.iter().find(|row| (row.0, row.1) == (name, code));
             let (.., meaning) = known.unwrap_or_else(|| panic!("EXIT_CODES lacks {name}'s {code}"));
             let _ = writeln!(page, "- {code}: {meaning}");

@@ -1,26 +1,23 @@
-//! The layers of the daemon: a module imports only what comes later in [`MODULES`], and a file of
-//! the gateway only what comes later in [`GATEWAY`].
+//! The layers inside the daemon's crates. Cargo keeps the crates in order. In `daemon/core` and
+//! `daemon/base`, a module imports only what comes later in its table, and a file of the gateway
+//! only what comes later in [`GATEWAY`].
 
 use super::{
+    DAEMON,
     code::{names_only, uses},
-    files_ending, none, read,
+    files_ending, none, read, sources_in,
 };
 use std::collections::BTreeMap;
 
-/// The modules of `daemon/src/` and `daemon/core/src/` in order, and the names that each must not know.
-const MODULES: &[(&str, &[&str])] = &[
-    ("cli", &["gateway"]),
-    ("server", &[]),
-    ("protect", &["gateway", "cluster"]),
-    ("console", &["gateway", "cluster", "AdminState"]),
-    ("admin", &["gateway"]),
-    ("client_files", &["gateway", "cluster"]),
-    ("policy_form", &["gateway", "cluster"]),
-    ("control", &["gateway"]),
-    ("figures", &[]),
-    ("config", &[]),
-    ("yaml_edit", &[]),
-    ("terminal", &[]),
+/// Modules in their order, each with the names that it must not know.
+type Layers = &'static [(&'static str, &'static [&'static str])];
+
+const LAYERED: [(&str, Layers); 2] = [("daemon/core/src", CORE), ("daemon/base/src", BASE)];
+
+/// Only the composition root starts the gateway. These use the rest of its crate.
+const WITHOUT_GATEWAY: [&str; 3] = ["daemon/src/cli", "daemon/admin/src", "daemon/laptop/src"];
+
+const CORE: Layers = &[
     ("front/wrap", &["cluster", "admit"]),
     ("front/downstream", &["policy", "upstream"]),
     (
@@ -57,33 +54,39 @@ const MODULES: &[(&str, &[&str])] = &[
     ("state/storage", &["mcp", "scan"]),
     ("state/usage", &["mcp", "scan"]),
     ("state/peers", &["mcp", "scan"]),
+];
+
+const BASE: Layers = &[
     ("audit", &[]),
     ("net/fetch", &["mcp", "scan"]),
     ("net/http_client", &["mcp", "scan"]),
     ("net/http_io", &["mcp", "scan"]),
     ("net/tls", &[]),
-    ("base/seal", &[]),
-    ("base/turns", &[]),
-    ("base/permit", &[]),
-    ("base/budget", &[]),
-    ("base/attempts", &[]),
-    ("base/timer", &[]),
-    ("base/state_file", &[]),
-    ("base/file", &[]),
-    ("base/drain", &[]),
-    ("base/freshness", &[]),
-    ("base/metrics", &[]),
-    ("base/logs", &[]),
-    ("base/view", &[]),
-    ("base/broadcast", &[]),
-    ("base/hash", &[]),
-    ("base/clock", &[]),
-    ("base/settings", &[]),
-    ("base/bounds", &[]),
-    ("base/tasks", &[]),
-    ("base/local_arc", &[]),
-    ("base/heap", &[]),
-    ("base/sys", &[]),
+    ("client_setups", &[]),
+    ("sign_in", &[]),
+    ("terminal", &[]),
+    ("seal", &[]),
+    ("turns", &[]),
+    ("permit", &[]),
+    ("budget", &[]),
+    ("attempts", &[]),
+    ("timer", &[]),
+    ("state_file", &[]),
+    ("file", &[]),
+    ("drain", &[]),
+    ("freshness", &[]),
+    ("metrics", &[]),
+    ("logs", &[]),
+    ("view", &[]),
+    ("broadcast", &[]),
+    ("hash", &[]),
+    ("clock", &[]),
+    ("settings", &[]),
+    ("bounds", &[]),
+    ("tasks", &[]),
+    ("local_arc", &[]),
+    ("heap", &[]),
+    ("sys", &[]),
 ];
 
 /// The files and folders of `daemon/core/src/gateway/` in order.
@@ -230,44 +233,46 @@ fn upward(path: &str, parents: &[&str], own: &str, order: &[String]) -> Vec<Stri
     problems
 }
 
-fn modules() -> Vec<String> {
-    MODULES.iter().map(|(name, _)| (*name).to_owned()).collect()
+fn order_of(layers: Layers) -> Vec<String> {
+    layers.iter().map(|(name, _)| (*name).to_owned()).collect()
 }
 
-/// Sources of the daemon with the module that each belongs to.
-fn sources() -> Vec<(String, String)> {
-    let order = modules();
-    let sources = files_ending(".rs").into_iter().filter_map(|path| {
-        let inside = path
-            .strip_prefix("daemon/src/")
-            .or(path.strip_prefix("daemon/core/src/"))?;
-        let module = row_of(inside, &order);
-        let is_test = path.contains("/tests/") || path.ends_with("/tests.rs");
-        let is_top = module == "lib" || module == "main";
-        (!is_test && !is_top).then_some((path, module))
-    });
-    sources.collect()
+/// The sources in a folder, without tests.
+fn product_in(folder: &str) -> impl Iterator<Item = String> {
+    let is_test = |path: &str| path.contains("/tests/") || path.ends_with("/tests.rs");
+    sources_in(&[folder])
+        .into_iter()
+        .filter(move |path| !is_test(path))
+}
+
+/// The sources of the layered crates, each with its module and the table of its crate.
+fn sources() -> Vec<(String, String, Layers)> {
+    let mut all = Vec::new();
+    for (folder, layers) in LAYERED {
+        for path in product_in(folder).filter(|path| !path.ends_with("/lib.rs")) {
+            let module = row_of(&path[folder.len() + 1..], &order_of(layers));
+            all.push((path, module, layers));
+        }
+    }
+    all
 }
 
 #[test]
 fn an_import_from_a_folder_above_is_found() {
-    let order = ["base/clock", "audit"].map(String::from);
+    let order = ["clock", "audit"].map(String::from);
     let found = upward(
-        "daemon/core/src/audit/mod.rs",
+        "daemon/base/src/audit/mod.rs",
         &["crate::"],
         "audit",
         &order,
     );
-    assert!(found[0].ends_with("`audit` imports `base/clock`, which is above it"));
+    assert!(found[0].ends_with("`audit` imports `clock`, which is above it"));
 }
 
 #[test]
 fn each_log_line_of_the_data_plane_names_its_target() {
     let mut problems = Vec::new();
-    for (path, _) in sources()
-        .iter()
-        .filter(|(path, _)| path.starts_with("daemon/core/"))
-    {
+    for (path, ..) in &sources() {
         let code: String = product_code(path).split_whitespace().collect();
         for level in ["error!(", "warn!(", "info!(", "debug!(", "trace!("] {
             if code
@@ -296,11 +301,12 @@ fn imports_are_found_in_paths_and_groups() {
 
 #[test]
 fn a_module_imports_only_what_comes_later() {
-    let order = modules();
     let sources = sources().into_iter();
     none(
         sources
-            .flat_map(|(path, module)| upward(&path, &["crate::"], &module, &order))
+            .flat_map(|(path, module, layers)| {
+                upward(&path, &["crate::"], &module, &order_of(layers))
+            })
             .collect(),
     );
 }
@@ -309,7 +315,7 @@ fn a_module_imports_only_what_comes_later() {
 fn a_file_of_the_gateway_imports_only_what_comes_later() {
     let order: Vec<_> = GATEWAY.iter().map(|row| (*row).to_owned()).collect();
     let mut problems = Vec::new();
-    for (path, _) in sources().iter().filter(|(_, module)| module == "gateway") {
+    for path in &product_in("daemon/core/src/gateway").collect::<Vec<_>>() {
         let row = row_of(path.trim_start_matches("daemon/core/src/gateway/"), &order);
         problems.extend(upward(path, &["super::", "gateway::"], &row, &order));
     }
@@ -319,17 +325,33 @@ fn a_file_of_the_gateway_imports_only_what_comes_later() {
 #[test]
 fn the_files_of_the_admin_api_import_each_other_in_no_circle() {
     let mut imports: BTreeMap<String, Vec<String>> = BTreeMap::new();
-    for (path, _) in sources().iter().filter(|(_, module)| module == "admin") {
-        // A folder counts as one file.
-        let name = path.split('/').nth(3).unwrap_or_default();
-        let name = name.trim_end_matches(".rs");
+    const TOP: &str = "daemon/admin/src";
+    let paths: Vec<_> = product_in(TOP)
+        .filter(|path| !path.ends_with("/lib.rs"))
+        .collect();
+    // A folder inside a subject counts as one file, and so does all of `control`.
+    let name_of = |path: &str| {
+        let names = path[TOP.len() + 1..].trim_end_matches(".rs").split('/');
+        let depth = if path.contains("/src/control/") { 1 } else { 2 };
+        names.take(depth).collect::<Vec<_>>().join("/")
+    };
+    let names: Vec<_> = paths.iter().map(|path| name_of(path)).collect();
+    for (path, name) in paths.iter().zip(&names) {
         let code = product_code(path);
-        let named = ["super::", "crate::admin::"].map(|parent| below(&code, parent));
-        let others = named.into_iter().flatten().map(|(_, other)| other);
-        let others = others.filter(|other| other != name);
-        imports.entry(name.to_owned()).or_default().extend(others);
+        let has =
+            |parent: &str, file: &str| below(&code, parent).iter().any(|(_, found)| found == file);
+        let others = names.iter().filter(|other| match other.split_once('/') {
+            _ if *other == name => false,
+            Some((folder, file)) if name.starts_with(&format!("{folder}/")) => has("super::", file),
+            Some((folder, file)) => has("crate::", folder) && has(&format!("{folder}::"), file),
+            None => has("crate::", other),
+        });
+        imports
+            .entry(name.clone())
+            .or_default()
+            .extend(others.cloned());
     }
-    assert!(imports["dashboard"].iter().any(|name| name == "routes"));
+    assert!(imports["serving/dashboard"].contains(&"serving/routes".to_owned()));
     // Taking away each file that imports none of the rest leaves only circles, and the files that lead to one.
     while let Some((last, _)) =
         (imports.iter()).find(|(_, others)| !others.iter().any(|name| imports.contains_key(name)))
@@ -347,10 +369,14 @@ fn the_files_of_the_admin_api_import_each_other_in_no_circle() {
 #[test]
 fn a_module_does_not_know_what_its_row_forbids() {
     let mut problems = Vec::new();
-    for (path, module) in sources() {
-        let forbidden = MODULES.iter().find(|(name, _)| *name == module);
+    let layered = sources().into_iter().map(|(path, module, layers)| {
+        let row = layers.iter().find(|(name, _)| *name == module);
+        (path, row.map_or(&[][..], |(_, names)| names))
+    });
+    let others = WITHOUT_GATEWAY.into_iter().flat_map(product_in);
+    for (path, forbidden) in layered.chain(others.map(|path| (path, &["gateway"][..]))) {
         let code = product_code(&path);
-        for name in forbidden.map_or(&[][..], |(_, names)| names) {
+        for name in forbidden {
             // In lower case it is a module or a crate, and not a variable of that name.
             let is_type = name.starts_with(char::is_uppercase);
             let is_path = |before: &str, after: &str| {
@@ -360,6 +386,24 @@ fn a_module_does_not_know_what_its_row_forbids() {
             let found = found.filter(|(_, before, after)| is_type || is_path(before, after));
             problems.extend(found.map(|(line, ..)| format!("{path}:{line}: names `{name}`")));
         }
+    }
+    none(problems);
+}
+
+#[test]
+fn no_crate_passes_on_the_modules_of_another() {
+    let mut problems = Vec::new();
+    for path in sources_in(&DAEMON)
+        .iter()
+        .filter(|path| path.ends_with("/lib.rs"))
+    {
+        let code = product_code(path);
+        let exports = code
+            .lines()
+            .filter_map(|line| line.strip_prefix("pub use "));
+        let foreign =
+            exports.filter(|export| export.starts_with("daemon_") || export.contains('*'));
+        problems.extend(foreign.map(|export| format!("{path}: {export}")));
     }
     none(problems);
 }
@@ -376,7 +420,15 @@ fn a_public_type_name_exists_once_in_a_module() {
         if excepted.iter().any(|part| path.contains(part)) {
             continue;
         }
-        let module = format!("{room}/{}", row_of(inside, &modules()));
+        let row = row_of(inside, &[CORE, BASE].map(order_of).concat());
+        let is_own_subject =
+            ["control", "client_files", "policy_form", "yaml_edit"].contains(&&*row);
+        let module = match room {
+            "daemon/admin" | "daemon/config" | "daemon/console" if !is_own_subject => {
+                room.to_owned()
+            }
+            _ => format!("{room}/{row}"),
+        };
         for line in product_code(&path).lines() {
             let Some(item) = line.strip_prefix("pub") else {
                 continue;

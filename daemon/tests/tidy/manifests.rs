@@ -30,14 +30,21 @@ const CRATES: &[&str] = &[
     "cluster",
     "cluster/platform",
     "daemon",
+    "daemon/admin",
+    "daemon/api",
+    "daemon/base",
     "daemon/commit",
+    "daemon/config",
+    "daemon/console",
     "daemon/core",
+    "daemon/laptop",
     FEATURES_ONLY,
     "daemon/tests/support",
     "loadtest",
     "loadtest/server",
     "proto",
     "proto/fuzz",
+    "proto/ledger",
 ];
 
 /// Nothing of `proto` may bring sockets, clocks, dice or an executor with it.
@@ -136,6 +143,17 @@ fn the_top_level_is_fixed() {
 }
 
 #[test]
+fn the_names_of_a_crate_follow_from_its_folder() {
+    for folder in CRATES {
+        let manifest: toml_edit::DocumentMut =
+            read(&format!("{folder}/Cargo.toml")).parse().unwrap();
+        let names = ["package", "lib"].map(|table| manifest[table]["name"].as_str().unwrap());
+        let package = format!("tollgate-{}", folder.replace('/', "-"));
+        assert_eq!(names, [package, folder.replace('/', "_")]);
+    }
+}
+
+#[test]
 fn proto_brings_no_io_no_clock_and_no_dice() {
     let tree = tree("tollgate-proto", &[]);
     let names: BTreeSet<&str> = tree
@@ -216,8 +234,10 @@ fn the_shipped_binaries_have_no_planted_faults_and_no_ledger_that_forgets() {
         );
         assert_eq!(faulty(&tree), Vec::<&String>::new(), "{package}");
         // `deny.toml` cannot admit a crate as a dev-dependency only.
-        for name in ["tollgate-loadtest", "tollgate-test-support"] {
-            let is_linked = tree[1..].iter().any(|line| line.starts_with(name));
+        for name in ["tollgate-loadtest", "tollgate-daemon-tests-support"] {
+            let is_linked = tree[1..]
+                .iter()
+                .any(|line| line.starts_with(&format!("{name} ")));
             assert!(!is_linked, "{package} depends on {name}");
         }
     }

@@ -1,9 +1,8 @@
 //! What is known of MCP's methods is in one table, so that a new method misses no list.
 
-use super::{files_ending, none, read};
+use super::{DAEMON, RULES, none, read, sources_in};
 
 const TABLE: &str = "proto/src/mcp_names/method.rs";
-const PRODUCT: [&str; 3] = ["proto/src/", "daemon/core/src/", "daemon/src/"];
 /// These treat two methods alike for a reason of their own, which no new method shares.
 const EXEMPT: [&str; 4] = [
     "daemon/core/src/gateway/request/sole_client.rs",
@@ -19,9 +18,8 @@ fn is_request(literal: &str) -> bool {
 #[test]
 fn no_file_has_a_list_of_methods_of_its_own() {
     let mut problems = Vec::new();
-    for path in files_ending(".rs") {
-        let is_product = PRODUCT.iter().any(|folder| path.starts_with(folder));
-        if !is_product || path == TABLE || path.contains("tests") || EXEMPT.contains(&&*path) {
+    for path in sources_in(&[&DAEMON[..], &RULES].concat()) {
+        if path == TABLE || path.contains("tests") || EXEMPT.contains(&&*path) {
             continue;
         }
         let text = read(&path);

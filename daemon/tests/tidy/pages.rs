@@ -269,7 +269,7 @@ fn folder() -> tempfile::TempDir {
 #[test]
 fn every_configuration_in_the_pages_loads() {
     let folder = folder();
-    let sources = daemon::config::Sources {
+    let sources = daemon_config::Sources {
         env: &|_| Some("/usr/bin".into()),
         builtin: &[],
     };
@@ -277,7 +277,7 @@ fn every_configuration_in_the_pages_loads() {
     let mut seen = 0;
     for block in blocks().iter().filter(|block| block.has("config")) {
         seen += 1;
-        if let Err(found) = daemon::config::load_with(&block.text, folder.path(), &sources, 1) {
+        if let Err(found) = daemon_config::load_with(&block.text, folder.path(), &sources, 1) {
             problems.extend(
                 found
                     .iter()
@@ -292,7 +292,7 @@ fn every_configuration_in_the_pages_loads() {
 #[test]
 fn every_metric_has_its_line() {
     let page = read("docs/src/metrics.md");
-    let missing = daemon::metrics::TABLE.iter().filter(|row| {
+    let missing = daemon_base::metrics::TABLE.iter().filter(|row| {
         let labels: Vec<String> = row
             .labels
             .iter()

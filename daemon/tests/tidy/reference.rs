@@ -190,7 +190,7 @@ fn assert_current(page: &str, rendered: &str) {
 
 #[test]
 fn the_reference_page_has_every_key() {
-    let schema = serde_json::to_value(schemars::schema_for!(daemon::config::raw::Config)).unwrap();
+    let schema = serde_json::to_value(schemars::schema_for!(daemon_config::raw::Config)).unwrap();
     let page = rendered(CONFIGURATION_OPENING, &schema);
     assert_current("docs/src/configuration-reference.md", &page);
 }

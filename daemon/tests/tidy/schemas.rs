@@ -5,7 +5,7 @@
 //! ```
 
 use super::{openapi::openapi, read, root};
-use daemon::config::{keys, raw};
+use daemon_config::{keys, raw};
 use proto::policy::{Dialect, dialect};
 use schemars::{
     Schema,

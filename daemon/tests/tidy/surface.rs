@@ -5,14 +5,16 @@
 //! UPDATE=1 cargo test --workspace --test tidy surface
 //! ```
 
-use super::{code::names_only, files, none, read, root};
+use super::{DAEMON, code::names_only, files, none, read, root, sources_in};
 use clap::CommandFactory as _;
 use proto::{
     admin::{Failure, METRICS, OPENAPI, ROUTES},
     audit::{ArgumentKeys, LimitLine, Operation, Record, Rejection, Suppressed},
+    mcp::Era,
+};
+use proto_ledger::{
     id::{GrantId, NodeId, RequestId, ServerName},
     limit::Settled,
-    mcp::Era,
 };
 use schemars::SchemaGenerator;
 use serde_json::{Map, Value};
@@ -26,20 +28,20 @@ const INTERNAL: [&str; 2] = ["spawner", "launcher"];
 type Items = BTreeSet<String>;
 
 /// Each program, with the folders of the code that decides its exit codes.
-pub fn programs() -> [(clap::Command, &'static [&'static str]); 2] {
+pub fn programs() -> [(clap::Command, Vec<&'static str>); 2] {
     [
         (
             daemon::cli::Cli::command(),
-            &["daemon/src", "daemon/core/src", "cluster/src"],
+            [&DAEMON[..], &["cluster/src"]].concat(),
         ),
-        (loadtest::cli::Cli::command(), &["loadtest/src"]),
+        (loadtest::cli::Cli::command(), vec!["loadtest/src"]),
     ]
 }
 
 /// The sources in these folders, without their tests.
 fn product_code(folders: &[&str]) -> Vec<String> {
-    let paths = folders.iter().flat_map(|folder| files(folder));
-    let paths = paths.filter(|path| path.ends_with(".rs") && !path.contains("/tests"));
+    let paths = sources_in(folders).into_iter();
+    let paths = paths.filter(|path| !path.contains("/tests"));
     let code = |text: String| text.split("#[cfg(test)]\nmod tests {").take(1).collect();
     paths.map(|path| code(read(&path))).collect()
 }
@@ -156,7 +158,7 @@ fn variables() -> Items {
     };
     // The crate `jiff` reads this variable for the program.
     let mut items = Items::from(["env TZ".to_owned()]);
-    for code in product_code(&["daemon/src", "daemon/core/src", "loadtest/src"]) {
+    for code in product_code(&[&DAEMON[..], &["loadtest/src"]].concat()) {
         for line in code.lines() {
             if reads.iter().any(|read| line.contains(read)) {
                 let names = line.split('"').skip(1).step_by(2).filter(is_name);
@@ -193,7 +195,7 @@ fn routes() -> Items {
 
 fn metrics() -> Items {
     let mut items = Items::new();
-    for row in daemon::metrics::TABLE {
+    for row in daemon_base::metrics::TABLE {
         let line = format!("metric {} {:?}", row.name, row.kind).to_lowercase();
         items.extend(row.labels.iter().map(|label| format!("{line} {label}")));
         items.insert(line);
@@ -247,7 +249,7 @@ fn audit_lines() -> Vec<u8> {
         grant: GrantId::new("g"),
         label: Some("l".into()),
         person: Some("p".into()),
-        approval: Some(proto::approval::ApprovalId::new(1)),
+        approval: Some(proto_ledger::approval::ApprovalId::new(1)),
         session: Some("s".into()),
         server: ServerName::new("s"),
         era: Some(Era::Modern),
@@ -328,7 +330,7 @@ fn surface() -> Items {
         program.build();
         let name = program.get_name();
         command(&program, &format!("command {name}"), &mut items);
-        let codes = exit_codes(&program, folders).into_iter();
+        let codes = exit_codes(&program, &folders).into_iter();
         items.extend(codes.map(|code| format!("exit {name} {code}")));
     }
     for line in String::from_utf8(audit_lines()).unwrap().lines() {

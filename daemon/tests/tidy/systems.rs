@@ -2,8 +2,9 @@
 //! for macOS and Windows.
 
 use super::{
+    DAEMON, RULES,
     code::{names_only, uses},
-    files_ending, none, read,
+    none, read, sources_in,
 };
 
 /// Conditions on the system, and interfaces that macOS or Windows lacks or has with other types.
@@ -76,16 +77,8 @@ fn problems(path: &str, text: &str) -> Vec<String> {
 fn only_sys_depends_on_the_operating_system() {
     let unportable = "#[cfg(target_os = \"linux\")]\nfn f() { read(\"/proc/stat\") } // libc";
     assert_eq!(problems("a.rs", unportable).len(), 2);
-    let shipped = [
-        "cluster/src/",
-        "daemon/core/src/",
-        "daemon/src/",
-        "loadtest/src/",
-        "loadtest/server/src/",
-        "proto/src/",
-    ];
-    let mut sources = files_ending(".rs");
-    sources.retain(|path| shipped.iter().any(|folder| path.starts_with(folder)));
+    let others = ["cluster/src", "loadtest/src", "loadtest/server/src"];
+    let mut sources = sources_in(&[&DAEMON[..], &RULES, &others].concat());
     sources.retain(|path| !path.contains("/sys/") && !path.contains("/tests"));
     let found = sources.iter().flat_map(|path| problems(path, &read(path)));
     none(found.collect());

@@ -1,7 +1,7 @@
 //! Random latencies and failures, drawn from a seed and the call's number.
 
 use crate::{Rng, core::Notifier, duration};
-use platform::clock;
+use cluster_platform::clock;
 use std::time::Duration;
 
 /// How long a call takes. Waits end with the runtime's timer, up to a millisecond late; the record's histogram has what

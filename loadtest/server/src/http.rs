@@ -12,6 +12,7 @@ use crate::{
     wire::{AbortOnDrop, Raw, RawSlot, ReplyBody, Tap, encode, event, events, reply, with},
 };
 use bytes::Bytes;
+use cluster_platform::{clock, simulated};
 use http::{HeaderMap, HeaderValue, Method, Response, header};
 use http_body_util::{BodyExt as _, Limited};
 use hyper::{
@@ -20,7 +21,6 @@ use hyper::{
     service::service_fn,
 };
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
-use platform::{clock, simulated};
 use serde_json::Value;
 use std::{convert::Infallible, future::Future, net::TcpListener, sync::Arc, time::Instant};
 use tokio::{

@@ -43,7 +43,7 @@ pub use self::{
 };
 
 use self::core::Core;
-use platform::thread::Thread;
+use cluster_platform::thread::Thread;
 use std::{
     io,
     net::{SocketAddr, TcpListener},
@@ -73,8 +73,9 @@ impl Upstream {
         let (stop, stopped) = oneshot::channel();
         let serving = core.clone();
         // Connections and calls in flight are cut, not awaited: a test must not hang on a hostile mode.
-        let thread =
-            platform::thread::spawn("upstream", || http::serve(serving, listener, stopped))?;
+        let thread = cluster_platform::thread::spawn("upstream", || {
+            http::serve(serving, listener, stopped)
+        })?;
         Ok(Running {
             addr,
             core,

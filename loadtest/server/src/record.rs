@@ -4,8 +4,8 @@ use crate::{
     Detail, Options,
     histogram::{Histogram, recorder},
 };
+use cluster_platform::clock;
 use hdrhistogram::Histogram as Hdr;
-use platform::clock;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::{

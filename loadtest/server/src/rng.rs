@@ -11,7 +11,7 @@ impl Rng {
 
     #[allow(clippy::should_implement_trait, reason = "it never ends")]
     pub fn next(&mut self) -> u64 {
-        proto::rng::next(&mut self.0)
+        proto_ledger::rng::next(&mut self.0)
     }
 
     /// A number below `n` (0 for `n` = 0), by multiplication: the bias is below 2⁻³² for the sizes in use.

@@ -137,7 +137,7 @@ mod tests {
     #[test]
     fn an_interval_holds_the_truth_about_as_often_as_it_says() {
         // Pairs with a true ratio of 1.3 and noise from a fixed seed.
-        let mut rng = test_server::Rng::new(7);
+        let mut rng = loadtest_server::Rng::new(7);
         let mut noise = || (0..12).map(|_| rng.unit()).sum::<f64>() - 6.0;
         let runs = 400;
         let held = (0..runs)

@@ -17,12 +17,12 @@ use http::{
 };
 use http_body_util::{BodyExt as _, Full, Limited};
 use hyper::body::Incoming;
+use loadtest_server::Rng;
 use proto::{
     mcp,
     scan::{self, Body, Bounds, Kind, Sender, sse},
 };
 use std::{cell::RefCell, rc::Rc, sync::Arc, time::Instant};
-use test_server::Rng;
 use tokio::sync::Mutex;
 
 /// Largest reply that is read, bytes.

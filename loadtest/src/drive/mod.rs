@@ -32,6 +32,7 @@ use crate::{
     progress::Progress,
     result::{Process, Round},
 };
+use loadtest_server::{histogram::Histogram, unix_ms};
 use std::{
     sync::{
         Arc, Mutex, MutexGuard,
@@ -39,7 +40,6 @@ use std::{
     },
     time::{Duration, Instant},
 };
-use test_server::{histogram::Histogram, unix_ms};
 use tokio::sync::watch as channel;
 
 /// Before the first request of a round, so that all threads begin together.

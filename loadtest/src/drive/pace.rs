@@ -10,8 +10,8 @@ use super::{
     worker::{DueRequest, RoundState},
 };
 pub use crate::sys::Timer;
+use loadtest_server::Rng;
 use std::{io, rc::Rc, time::Instant};
-use test_server::Rng;
 
 /// Requests that may become due in one go before workers get their turn.
 const BATCH_MAX: u32 = 32;

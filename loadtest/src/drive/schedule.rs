@@ -1,8 +1,8 @@
 //! When the requests of one thread are due in an open loop: at a rate, or after each grant's pause.
 
 use crate::plan::{Plan, text::Pause};
+use loadtest_server::Rng;
 use std::{cmp::Reverse, collections::BinaryHeap, time::Duration};
-use test_server::Rng;
 
 /// An endless sequence of times from the start of a round, in order. Each comes with the grant
 /// that calls then, if the schedule chooses it.

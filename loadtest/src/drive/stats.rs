@@ -3,8 +3,8 @@
 use super::exchange::Exchange;
 use crate::result::{Class, ClassResult, Round, Sample, TargetResult};
 use hdrhistogram::Histogram as Hdr;
+use loadtest_server::histogram::{Histogram, recorder};
 use std::time::{Duration, Instant};
-use test_server::histogram::{Histogram, recorder};
 
 /// Texts of one class that are kept.
 const SAMPLES_MAX: usize = 3;

@@ -7,6 +7,7 @@ use super::{
     worker::{self, RoundState, ThreadCounters},
 };
 use crate::{machine::ThreadUse, plan::Plan};
+use loadtest_server::Rng;
 use std::{
     cell::{Cell, RefCell},
     io,
@@ -19,7 +20,6 @@ use std::{
     thread::JoinHandle,
     time::{Duration, Instant},
 };
-use test_server::Rng;
 use tokio::{sync::mpsc, task};
 
 /// How long an interrupted round waits for replies.

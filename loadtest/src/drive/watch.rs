@@ -10,8 +10,8 @@ use crate::{
     result::Second,
 };
 use hdrhistogram::Histogram as Hdr;
+use loadtest_server::histogram::recorder;
 use std::{collections::BTreeMap, sync::atomic::Ordering::Relaxed, time::Instant};
-use test_server::histogram::recorder;
 
 /// Seconds that a view is shown.
 const RECENT_MAX: usize = 120;

@@ -7,6 +7,7 @@ use crate::{
     plan::Plan,
     result::{Class, LimitWindow},
 };
+use loadtest_server::unix_ms;
 use std::{
     cell::{Cell, RefCell},
     hash::{BuildHasher as _, RandomState},
@@ -14,7 +15,6 @@ use std::{
     sync::{Arc, OnceLock, atomic::Ordering::Relaxed},
     time::Duration,
 };
-use test_server::unix_ms;
 use tokio::task::JoinSet;
 
 /// Refused below the maximum: every connection tries again after this, because quota may be on its way between nodes.

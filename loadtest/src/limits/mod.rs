@@ -24,13 +24,13 @@ use crate::{
     result::{LimitKey, LimitWindow, Limits, Mode, Verdict},
     run,
 };
+use loadtest_server::unix_ms;
 use std::{
     path::PathBuf,
     process::ExitCode,
     sync::{Arc, atomic::Ordering::Relaxed},
     time::Duration,
 };
-use test_server::unix_ms;
 use tokio::sync::watch;
 
 /// Clocks apart from offsets: replies on their way, timers, scheduling.

@@ -86,15 +86,15 @@ impl TargetArgs {
     pub fn protocol(&self) -> Result<Option<Protocol>, String> {
         match self.protocol.as_str() {
             "auto" => Ok(None),
-            test_server::MODERN | "modern" => Ok(Some(Protocol::Modern)),
-            "legacy" => Ok(Some(Protocol::Legacy(test_server::LEGACY[0].into()))),
-            version if test_server::LEGACY.contains(&version) => {
+            loadtest_server::MODERN | "modern" => Ok(Some(Protocol::Modern)),
+            "legacy" => Ok(Some(Protocol::Legacy(loadtest_server::LEGACY[0].into()))),
+            version if loadtest_server::LEGACY.contains(&version) => {
                 Ok(Some(Protocol::Legacy(version.into())))
             }
             other => Err(format!(
                 "--protocol {other} is not known: write auto, {} or {}",
-                test_server::MODERN,
-                test_server::LEGACY.join(", ")
+                loadtest_server::MODERN,
+                loadtest_server::LEGACY.join(", ")
             )),
         }
     }

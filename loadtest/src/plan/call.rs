@@ -2,9 +2,9 @@
 
 use super::{template::Arguments, text};
 use crate::result::MixEntry;
+use loadtest_server::Rng;
 use proto::mcp;
 use std::{io::Write as _, ops::Range};
-use test_server::Rng;
 
 /// The protocol that requests are written in.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -18,7 +18,7 @@ pub enum Protocol {
 impl Protocol {
     pub fn version(&self) -> &str {
         match self {
-            Protocol::Modern => test_server::MODERN,
+            Protocol::Modern => loadtest_server::MODERN,
             Protocol::Legacy(version) => version,
         }
     }
@@ -88,7 +88,7 @@ impl Call {
         let fixed_text = match &arguments {
             Arguments::Fixed(bytes) if !is_method => serde_json::from_slice(bytes)
                 .ok()
-                .and_then(|value| test_server::expected_text(name, &value)),
+                .and_then(|value| loadtest_server::expected_text(name, &value)),
             _ => None,
         };
         Ok(Self {
@@ -171,7 +171,7 @@ impl Call {
             (_, Some(fixed_text)) => Some(Cow::Borrowed(fixed_text)),
             (tool, None) => {
                 let value = serde_json::from_slice(arguments).ok()?;
-                test_server::expected_text(tool, &value).map(Cow::Owned)
+                loadtest_server::expected_text(tool, &value).map(Cow::Owned)
             }
         }
     }

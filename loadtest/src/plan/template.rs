@@ -7,9 +7,9 @@
 //! | `{{int:A..B}}` | a random integer, both ends included; alone in its string it becomes a JSON number |
 //! | `{{pick:a\|b\|c}}` | one of them |
 
+use loadtest_server::Rng;
 use serde_json::Value;
 use std::sync::OnceLock;
-use test_server::Rng;
 
 /// Most bytes that one hole may become.
 pub const TEXT_BYTES_MAX: u64 = 8 << 20;

@@ -1,8 +1,8 @@
 //! What people write on a command line: durations, objectives, steps, calls.
 
 use crate::result::Step;
+pub use loadtest_server::duration;
 use std::time::Duration;
-pub use test_server::duration;
 
 /// A window: `second`, `minute`, `hour`, `day`, or a duration.
 ///

@@ -5,9 +5,11 @@ use super::{
     model::{self, Run},
     scale::{Scale, Unit},
 };
-use crate::format;
-use crate::result::{Class, LimitWindow, Limits, Round, Second, Verdict};
-use test_server::histogram::Histogram;
+use crate::{
+    format,
+    result::{Class, LimitWindow, Limits, Round, Second, Verdict},
+};
+use loadtest_server::histogram::Histogram;
 
 /// Most points of a line over time; beyond, neighbouring seconds are averaged.
 const POINTS_MAX: usize = 300;

@@ -1,11 +1,13 @@
 //! The figures of a report, once for all its forms: HTML, Markdown and JSON show the same.
 
-use crate::format;
-use crate::result::{Class, ClassResult, Document, Mode, Round, TargetResult};
+use crate::{
+    format,
+    result::{Class, ClassResult, Document, Mode, Round, TargetResult},
+};
+use loadtest_server::histogram::Histogram;
 use serde::Serialize;
 use serde_json::{Map, Value};
 use std::collections::BTreeMap;
-use test_server::histogram::Histogram;
 
 /// What is shown of a distribution, with its maximum.
 pub const QUANTILES: [(&str, f64); 5] = [

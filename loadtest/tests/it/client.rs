@@ -1,11 +1,11 @@
 //! A client that sends what a test wants and reads whatever comes.
 
+use loadtest_server::Running;
 use serde_json::{Value, json};
 use std::{
     io::{Read as _, Write as _},
     net::TcpStream,
 };
-use test_server::Running;
 
 pub const ACCEPT: &str = "application/json, text/event-stream";
 
@@ -44,7 +44,9 @@ pub fn open(
     body: &str,
 ) -> TcpStream {
     let mut stream = TcpStream::connect(server.addr()).unwrap();
-    stream.set_read_timeout(Some(support::PATIENCE)).unwrap();
+    stream
+        .set_read_timeout(Some(daemon_tests_support::PATIENCE))
+        .unwrap();
     let headers: String = headers
         .iter()
         .map(|(n, v)| format!("{n}: {v}\r\n"))

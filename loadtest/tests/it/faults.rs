@@ -1,14 +1,14 @@
 //! Its faults are what they are called.
 
 use crate::{client::*, program::start};
+use daemon_tests_support::eventually;
+use loadtest_server::{Fault, Options};
 use serde_json::{Value, json};
 use std::{
     io::{ErrorKind, Read as _, Write as _},
     net::TcpStream,
     time::Duration,
 };
-use support::eventually;
-use test_server::{Fault, Options};
 
 #[test]
 fn faults_are_what_they_are_called() {

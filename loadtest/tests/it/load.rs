@@ -2,7 +2,7 @@
 
 use crate::program::{count, measured, refused, start};
 use loadtest::result::Class;
-use test_server::{Eras, Options};
+use loadtest_server::{Eras, Options};
 
 #[test]
 fn every_request_is_counted_once_and_reached_the_upstream_once() {
@@ -124,7 +124,7 @@ fn errors_say_what_to_do() {
         let stderr = refused(arguments);
         assert!(stderr.contains(part), "{arguments:?}: {stderr}");
     }
-    server.fault("*", Some(test_server::Fault::Unauthorized));
+    server.fault("*", Some(loadtest_server::Fault::Unauthorized));
     assert!(refused(&[&url]).contains("requires a token"));
     let file = std::env::temp_dir().join(format!("grants-{}", std::process::id()));
     std::fs::write(&file, "agent-a secret\n").unwrap();

@@ -2,8 +2,8 @@
 
 use crate::program::{count, refused, run, start, words};
 use loadtest::result::{Class, Document, Mode};
+use loadtest_server::{Options, Running};
 use std::collections::BTreeSet;
-use test_server::{Options, Running};
 
 /// Runs four grants against two servers, and returns the tokens whose calls each server received.
 fn paced(options: &str) -> (Document, [BTreeSet<String>; 2]) {

@@ -1,8 +1,8 @@
 //! Runs the load tester against the recording server, and reads its result.
 
 use loadtest::result::{Class, Document, Round};
+use loadtest_server::{Options, Running, Upstream};
 use std::process::{Command, Output};
-use test_server::{Options, Running, Upstream};
 
 pub fn start(options: Options) -> Running {
     Upstream::start(options).unwrap()

@@ -2,12 +2,12 @@
 
 use crate::program::{count, measured, run, start, words};
 use loadtest::result::{Class, Tls};
+use loadtest_server::{Behavior, Fault, Options};
 use std::{
     io::{Read as _, Write as _},
     net::{TcpListener, TcpStream},
     sync::Arc,
 };
-use test_server::{Behavior, Fault, Options};
 use tokio_rustls::rustls::{
     self, ServerConfig, ServerConnection, StreamOwned,
     pki_types::{PrivateKeyDer, PrivatePkcs8KeyDer},
@@ -72,7 +72,7 @@ fn what_the_upstream_leaves_to_chance_is_counted_as_it_was_drawn() {
     });
     let round = measured(&server, &["--count", "1000"]);
     let calls = server.recorder().calls();
-    use test_server::Outcome;
+    use loadtest_server::Outcome;
     for (class, outcome, about) in [
         (Class::Ok, Outcome::Done, 700),
         (Class::ToolError, Outcome::Failed, 200),

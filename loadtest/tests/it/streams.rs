@@ -1,10 +1,10 @@
 //! Sessions, streams, cancellation and questions.
 
 use crate::{client::*, program::start};
+use daemon_tests_support::eventually;
+use loadtest_server::{Options, Outcome};
 use serde_json::json;
 use std::io::Read as _;
-use support::eventually;
-use test_server::{Options, Outcome};
 
 #[test]
 fn sessions_open_list_batch_and_end() {

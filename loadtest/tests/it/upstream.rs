@@ -1,9 +1,9 @@
 //! Its record is exact, and it answers as the specification says.
 
 use crate::{client::*, program::start};
+use loadtest_server::{Encoding, Eras, Options, Outcome, Reply};
 use serde_json::json;
 use std::io::Read as _;
-use test_server::{Encoding, Eras, Options, Outcome, Reply};
 
 #[test]
 fn the_record_says_what_was_executed_and_what_was_not() {

@@ -5,9 +5,9 @@ use crate::{
     program::{count, measured, refused, run, start, words},
 };
 use loadtest::result::Class;
+use loadtest_server::{Fault, Options, Reply, Running};
 use serde_json::{Value, json};
 use std::process::Command;
-use test_server::{Fault, Options, Reply, Running};
 
 const ONE_VISIT: &str = "--visits --workers 1 --count 1 --protocol";
 
@@ -24,7 +24,7 @@ fn paged(reply: Reply) -> Running {
 
 /// The JSON-RPC method of each request that the server received, or else its HTTP method.
 fn received(server: &Running) -> Vec<String> {
-    let name = |request: test_server::Request| {
+    let name = |request: loadtest_server::Request| {
         let body: Value = serde_json::from_str(&request.body).unwrap_or_default();
         body["method"].as_str().map_or(request.verb, str::to_owned)
     };

@@ -2,6 +2,7 @@
 
 use crate::program::start;
 use loadtest::result::{Document, Limits, Verdict};
+use loadtest_server::{Options, Running};
 use std::{
     collections::HashMap,
     io::{Read as _, Write as _},
@@ -10,7 +11,6 @@ use std::{
     sync::{Arc, Mutex},
     time::UNIX_EPOCH,
 };
-use test_server::{Options, Running};
 
 const WINDOW_MS: u128 = 2_000;
 
@@ -51,7 +51,7 @@ fn serve(mut client: TcpStream, upstream: SocketAddr, counts: &Counts, admits: &
             .and_then(|t| t.split('\r').next());
         let token = token.unwrap_or_default().to_owned();
         if text.contains(r#""method":"tools/call""#) {
-            let now = support::clock::system_time()
+            let now = daemon_tests_support::clock::system_time()
                 .duration_since(UNIX_EPOCH)
                 .unwrap();
             let window = now.as_millis() / WINDOW_MS;

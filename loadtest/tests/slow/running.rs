@@ -1,13 +1,13 @@
 //! What happens to a run while it goes on.
 
 use crate::program::{count, measured, refused, run, start, words};
+use daemon_tests_support::{PATIENCE, eventually, poll};
 use loadtest::result::{Class, Document};
+use loadtest_server::{Behavior, Delay, Eras, Options};
 use std::{
     process::{Command, Stdio},
     time::Duration,
 };
-use support::{PATIENCE, eventually, poll};
-use test_server::{Behavior, Delay, Eras, Options};
 
 #[test]
 fn a_watched_process_is_in_the_result_and_in_the_report() {

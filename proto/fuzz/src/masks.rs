@@ -1,9 +1,7 @@
 //! Masks on any bytes: as a server's message, and as the text of a result beside a card number.
 
-use proto::{
-    limit::HashKey,
-    mask::{DataKind, Mask, MaskAction, MaskSide, Masker, NamedPattern},
-};
+use proto::mask::{DataKind, Mask, MaskAction, MaskSide, Masker, NamedPattern};
+use proto_ledger::limit::HashKey;
 use serde_json::{Value, json};
 use std::sync::{Arc, LazyLock};
 

@@ -2,11 +2,13 @@
 
 use proto::{
     doc::{Problem, Severity},
-    id::RequestId,
-    limit::{CounterKey, HashKey, Limit},
     mcp::Era,
     policy::{Dialect, Policy, ToolCall, Usage, Verdict, compile, compile::Site, dialect::load},
     scan::{Body, Bounds, Envelope, Sender, jsonrpc::read},
+};
+use proto_ledger::{
+    id::RequestId,
+    limit::{CounterKey, HashKey, Limit},
 };
 
 use std::sync::Arc;

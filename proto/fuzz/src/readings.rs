@@ -2,10 +2,8 @@
 //! these servers understands it.
 
 use crate::policy::{Fresh, SECRET, UNIX_MS, own_arguments};
-use proto::{
-    limit::CounterKey,
-    policy::{Policy, ToolCall, Verdict, compile, compile::Site, dialect::load},
-};
+use proto::policy::{Policy, ToolCall, Verdict, compile, compile::Site, dialect::load};
+use proto_ledger::limit::CounterKey;
 use serde_json::{Map, Value, json};
 use std::sync::LazyLock;
 

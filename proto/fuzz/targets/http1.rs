@@ -1,2 +1,2 @@
 #![cfg_attr(fuzzing, no_main)]
-fuzz::target!(http1);
+proto_fuzz::target!(http1);

@@ -1,2 +1,2 @@
 #![cfg_attr(fuzzing, no_main)]
-fuzz::target!(intercept);
+proto_fuzz::target!(intercept);

@@ -1,2 +1,2 @@
 #![cfg_attr(fuzzing, no_main)]
-fuzz::target!(jsonrpc);
+proto_fuzz::target!(jsonrpc);

@@ -1,2 +1,2 @@
 #![cfg_attr(fuzzing, no_main)]
-fuzz::target!(scan);
+proto_fuzz::target!(scan);

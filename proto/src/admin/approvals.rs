@@ -1,6 +1,7 @@
 //! Calls about tool calls that wait for a person's yes.
 
-use crate::{approval, identity::PersonName, time::rfc3339};
+use crate::identity::PersonName;
+use proto_ledger::{approval, time::rfc3339};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 

@@ -1,6 +1,6 @@
 //! Calls about grants, policies and servers: those of the node's files are shown, those of the cluster changed too.
 
-use crate::control::Kind;
+use proto_ledger::control::Kind;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;

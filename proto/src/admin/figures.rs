@@ -159,8 +159,8 @@ mod tests {
             let mut nodes = <[Streak; 3]>::default();
             let mut expected = 0;
             for unix_ms in 1..200 {
-                let node = &mut nodes[(crate::rng::next(&mut random) % 3) as usize];
-                if crate::rng::next(&mut random).is_multiple_of(60) {
+                let node = &mut nodes[(proto_ledger::rng::next(&mut random) % 3) as usize];
+                if proto_ledger::rng::next(&mut random).is_multiple_of(60) {
                     node.succeed(unix_ms);
                     expected = 0;
                 } else {

@@ -2,7 +2,7 @@
 //!
 //! Ids are in lower-case hexadecimal: 16 digits for nodes, 32 for clusters and counters.
 
-use crate::command::Role;
+use proto_ledger::command::Role;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 

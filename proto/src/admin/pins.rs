@@ -97,7 +97,7 @@ impl Settlement {
         Ok(Self {
             tool: tool.to_owned(),
             digest: digest.to_owned(),
-            time: crate::time::rfc3339(unix_ms),
+            time: proto_ledger::time::rfc3339(unix_ms),
         })
     }
 }

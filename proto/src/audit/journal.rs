@@ -14,7 +14,7 @@
 //! it.
 
 use super::{ArgumentKeys, Operation, Record, RuleNotes};
-use crate::{
+use proto_ledger::{
     approval::ApprovalId,
     id::{GrantId, RequestId, ServerName},
 };

@@ -1,7 +1,8 @@
 //! Appends values as JSON (RFC 8259). Every call has an audit line, and most of its texts need no escaping: those are
 //! copied. The others are written by `serde_json`, and then lose what could drive a terminal or split a line.
 
-use crate::{printable, time::write_rfc3339};
+use crate::printable;
+use proto_ledger::time::write_rfc3339;
 use std::{borrow::Cow, cell::Cell, io::Write as _, net::IpAddr};
 
 pub trait Value {

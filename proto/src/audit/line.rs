@@ -5,10 +5,8 @@ use super::{
     bounded, bounded_again,
     json::{self, Hex128, Time, Word},
 };
-use crate::{
-    limit::{Limit, Scale, Settled},
-    mcp::Era,
-};
+use crate::mcp::Era;
+use proto_ledger::limit::{Limit, Scale, Settled};
 use std::{borrow::Cow, sync::Arc};
 
 /// Appends a field, or with `if` one that may be absent. The key is a literal that needs no escaping.

@@ -4,14 +4,11 @@ pub mod journal;
 mod json;
 mod line;
 
-use crate::{
+use crate::{identity::PersonName, mask::FindCounts, mcp::Era, scan::Value};
+use proto_ledger::{
     approval::ApprovalId,
     id::{GrantId, NodeId, RequestId, ServerName},
-    identity::PersonName,
     limit::{Limit, Settled},
-    mask::FindCounts,
-    mcp::Era,
-    scan::Value,
 };
 use siphasher::sip::SipHasher24;
 use std::{borrow::Cow, hash::Hasher as _, net::IpAddr, sync::Arc};

@@ -3,13 +3,13 @@
 use crate::{
     admit::Subject,
     identity::Claims,
-    limit::{CounterKey, Limit},
     mcp::DefinitionKind,
     policy::{
         ArgumentTypes, Denial, Dispatch, InnerFacts, InnerTool, PageOwner, Policy, Rating, Target,
         Usage,
     },
 };
+use proto_ledger::limit::{CounterKey, Limit};
 use std::cell::Cell;
 
 pub type Fact<T, M> = Result<T, Unknown<M>>;

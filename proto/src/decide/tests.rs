@@ -1,7 +1,6 @@
 use super::*;
 use crate::{
     identity::Claims,
-    limit::{CounterKey, Limit, Window},
     mcp::{DefinitionKind, Era},
     policy::{
         ArgumentTypes, BudgetTerms, Code, Dispatch, PageOwner, Price, Rating, Risk, Target, Usage,
@@ -9,6 +8,7 @@ use crate::{
     },
     scan::{self, Body, Bounds, Sender},
 };
+use proto_ledger::limit::{CounterKey, Limit, Window};
 use serde_json::json;
 
 /// The steps in the order that the manual promises, each with the rule that its denial names.

@@ -1,12 +1,12 @@
 //! The arguments of a held call: in the one form that a yes covers, and as a person sees them.
 
 use crate::{
-    approval::ARGUMENTS_BYTES_MAX,
     names::fold,
     policy::path::{Path, Segment},
     printable,
     scan::{Value, value::Type},
 };
+use proto_ledger::approval::ARGUMENTS_BYTES_MAX;
 use std::fmt::Write;
 
 pub use crate::policy::canonical::canonical;

@@ -15,13 +15,15 @@ use super::{
     progress::{Confirmation, ForwardedCall, Progress, WrongState},
 };
 use crate::{
-    approval::{self, Approval, ApprovalId, Fingerprint, State, TEXT_BYTES_MAX},
     mcp::Named,
     policy::{BASELINE_RULE, Code, Denial, Hold, POSTURE_RULE, Policy, ir::Asked},
     scan::Envelope,
 };
-use crate::{
-    approval::{ARGUMENTS_BYTES_MAX, Terms, WholeArguments},
+use proto_ledger::{
+    approval::{
+        self, ARGUMENTS_BYTES_MAX, Approval, ApprovalId, Fingerprint, State, TEXT_BYTES_MAX, Terms,
+        WholeArguments,
+    },
     id::NodeId,
 };
 use std::{borrow::Cow, sync::Arc};

@@ -1,15 +1,14 @@
 //! One question about a held call.
 
-use super::arguments::{readable, spelled_out};
 use super::{
     abridged::{Cut, abridged},
+    arguments::{readable, spelled_out},
     labelled::{SEARCHED_BYTES_MAX, text_without_secrets, without_secrets},
     notice::Notice,
     summary::Summary,
 };
-use crate::approval::Terms;
-use crate::approval::{Fingerprint, Question, TEXT_BYTES_MAX};
 use crate::{printable, scan::Value};
+use proto_ledger::approval::{Fingerprint, Question, TEXT_BYTES_MAX, Terms};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use std::sync::Arc;

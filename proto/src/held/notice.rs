@@ -1,11 +1,10 @@
 //! What an agent is told about a call that needs a person, and was not forwarded.
 
 use crate::{
-    id::RequestId,
     mcp::{self, Era},
     policy::{Code, Denial, RPC_DENIED},
-    time::rfc3339,
 };
+use proto_ledger::{id::RequestId, time::rfc3339};
 use serde_json::json;
 
 /// After how long an agent should repeat a call that still waits.

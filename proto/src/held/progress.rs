@@ -8,10 +8,10 @@
 use super::inquiry::{CONSENT, DoubtedTool, Inquiry, REMEMBER};
 use crate::{
     admit::{QUESTION_LIFE_MS, target_of},
-    approval::{ApprovalId, Fingerprint},
     mcp::{self, bridge::with_params},
     scan::{Envelope, Object, Value},
 };
+use proto_ledger::approval::{ApprovalId, Fingerprint};
 use serde::{Deserialize, Serialize};
 
 /// How often the official clients repeat a call by themselves. The answer to the next must be final.

@@ -1,7 +1,7 @@
 //! What a token says, and whether that makes it an access token for this gateway at this time.
 
 use super::{Refusal, quoted, readings::PERSONAL};
-use crate::time::rfc3339;
+use proto_ledger::time::rfc3339;
 use serde::{
     Deserialize, Deserializer, Serialize,
     de::{Error, MapAccess, SeqAccess, Visitor},

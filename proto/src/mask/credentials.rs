@@ -10,8 +10,8 @@ use super::{
     randomness::is_plain_word,
     rule::DataKind,
 };
-use crate::limit::HashKey;
 use memchr::{memchr, memmem::Finder};
+use proto_ledger::limit::HashKey;
 use std::ops::Range;
 
 /// A shorter value stands in too many places where it means something else.

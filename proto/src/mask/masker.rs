@@ -10,8 +10,8 @@ use super::{
     search::{Find, Search, Unsearchable},
     secrets::{self, Sighting},
 };
-use crate::limit::HashKey;
 use base64::Engine;
+use proto_ledger::limit::HashKey;
 use std::{collections::BTreeMap, ops::Range, sync::Arc};
 
 /// The masks that cover one message.

@@ -103,7 +103,7 @@ fn is_common(first: u8, second: u8) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::rng;
+    use proto_ledger::rng;
 
     #[test]
     fn words_names_and_numbers_are_not_generated() {

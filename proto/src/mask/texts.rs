@@ -11,11 +11,9 @@ use super::{
     placeholder,
     rule::MaskSide,
 };
-use crate::{
-    limit::HashKey,
-    scan::{Type, Value, repair},
-};
+use crate::scan::{Type, Value, repair};
 use base64::Engine;
+use proto_ledger::limit::HashKey;
 use serde::de::IgnoredAny;
 use std::{collections::BTreeSet, ops::Range};
 

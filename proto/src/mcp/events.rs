@@ -7,8 +7,8 @@ use super::{Method, bridge::with_params};
 use crate::{
     names::fold,
     scan::{Envelope, Object, Value, splice::spelled_like},
-    time::parse_rfc3339,
 };
+use proto_ledger::time::parse_rfc3339;
 use url::Url;
 
 pub const EXTENSION: &str = "io.modelcontextprotocol/events";

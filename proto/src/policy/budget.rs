@@ -9,7 +9,7 @@ use super::{
     evaluate::narrowness,
     text,
 };
-use crate::{
+use proto_ledger::{
     limit::{
         Charge, CounterKey, HashKey, Identity, Kind, Limit, OnUnreachable, RefundOn, Scale, Scope,
         Variant, Window,

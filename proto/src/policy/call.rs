@@ -1,10 +1,8 @@
 //! What the evaluation of one call needs to know: the call, and how much of each counter is used.
 
 use super::{keys::Keys, risk::Rating, schema::ArgumentTypes};
-use crate::{
-    identity::Claims,
-    limit::{CounterKey, Limit},
-};
+use crate::identity::Claims;
+use proto_ledger::limit::{CounterKey, Limit};
 
 /// One `tools/call`.
 #[derive(Clone, Copy, Debug)]

@@ -16,10 +16,10 @@ use super::{
     uses::Uses,
     validate,
 };
-use crate::limit::{
+use crate::names::{Glob, Names};
+use proto_ledger::limit::{
     CounterKey, HashKey, Limit, Scale, Scope, amount::UNITS_MAX, identity::Identity,
 };
-use crate::names::{Glob, Names};
 use siphasher::sip::SipHasher24;
 use std::{collections::HashMap, hash::Hasher, sync::Arc};
 

@@ -9,9 +9,9 @@ use super::{
 };
 use crate::{
     identity::Claims,
-    limit::{Limit, Scale},
     scan::{Value, value::Type},
 };
+use proto_ledger::limit::{Limit, Scale};
 use std::borrow::Cow;
 
 /// A condition, ready to be evaluated.

@@ -7,10 +7,10 @@ use super::{
     path::Path,
     text,
 };
-use crate::{
+use crate::mcp::{self, Era};
+use proto_ledger::{
     id::RequestId,
     limit::{Charge, Kind, Limit},
-    mcp::{self, Era},
 };
 use smallvec::SmallVec;
 use std::{borrow::Cow, sync::Arc};

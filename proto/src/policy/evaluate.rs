@@ -13,10 +13,8 @@ use super::{
     missing, schema, text,
     value::{self, ValueRefusal},
 };
-use crate::{
-    limit::{Charge, CounterKey, Kind, Limit, Scope, identity::counter_key},
-    scan::value::Type,
-};
+use crate::scan::value::Type;
+use proto_ledger::limit::{Charge, CounterKey, Kind, Limit, Scope, identity::counter_key};
 
 /// Methods that every connection needs: they pass without a policy, and no policy can deny them by a list of allowed
 /// methods.

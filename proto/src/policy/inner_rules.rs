@@ -12,7 +12,8 @@ use super::{
     risk::Rating,
     text,
 };
-use crate::{limit::Limit, mask::MaskSide, names::fold};
+use crate::{mask::MaskSide, names::fold};
+use proto_ledger::limit::Limit;
 use std::sync::Arc;
 
 impl Policy {

@@ -13,9 +13,9 @@ use super::{
 };
 use crate::{
     doc::Pos,
-    limit::{Kind, OnUnreachable, RefundOn, Scale, Scope, Window, amount::UNITS_MAX},
     mask::{Mask, MaskSide},
 };
+use proto_ledger::limit::{Kind, OnUnreachable, RefundOn, Scale, Scope, Window, amount::UNITS_MAX};
 use serde::{Serialize, Serializer};
 use std::sync::Arc;
 

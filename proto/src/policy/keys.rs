@@ -1,6 +1,6 @@
 //! Counter keys that are kept between the calls of a grant.
 
-use crate::limit::{CounterKey, HashKey, Identity, identity::counter_key};
+use proto_ledger::limit::{CounterKey, HashKey, Identity, identity::counter_key};
 use std::sync::{Arc, OnceLock};
 
 /// How many keys a grant keeps. The keys of further limits are hashed for each call.

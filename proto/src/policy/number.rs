@@ -1,6 +1,6 @@
 //! Numbers that every parser reads alike, compared exactly (docs/src/policies.md).
 
-use crate::number_parts::NumberParts;
+use proto_ledger::number_parts::NumberParts;
 use std::{cmp::Ordering, fmt};
 
 /// Integers up to this magnitude are exact in every parser, 2^53.

@@ -6,11 +6,8 @@ use super::{
     path::Path,
     schema::ArgumentTypes,
 };
-use crate::{
-    limit::{Scale, amount::UNITS_MAX},
-    names::Names,
-    scan::Value,
-};
+use crate::{names::Names, scan::Value};
+use proto_ledger::limit::{Scale, amount::UNITS_MAX};
 use std::fmt;
 
 /// The price of one tool, in millionths.

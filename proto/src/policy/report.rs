@@ -20,19 +20,18 @@ pub use schemas::{Declared, unguarded_arguments, unmatched_counts, unmatched_pat
 
 use super::{
     Loaded,
-    compile::Rules,
-    compile::{Policy, Site, compile},
+    compile::{Policy, Rules, Site, compile},
     dialect,
     ir::{self, Amount, Dialect, TargetKind, Unlisted},
     sections::without_escapes,
     text, uri,
 };
-use crate::names::{Glob, PAIRS_MAX};
 use crate::{
     doc::{Problem, Severity, suggest},
-    limit::{HashKey, Kind, Window},
+    names::{Glob, PAIRS_MAX},
     printable,
 };
+use proto_ledger::limit::{HashKey, Kind, Window};
 use std::{collections::BTreeSet, fmt::Write};
 
 /// The server and policy for reports: nothing is counted there.

@@ -4,7 +4,7 @@ use super::{
     ir::{Asked, Check, Condition, LimitKey, Literal, Step, Subject, TargetKind, Test},
     like::LikePattern,
 };
-use crate::limit::{Kind, Limit, Scope, Window};
+use proto_ledger::limit::{Kind, Limit, Scope, Window};
 use std::{borrow::Cow, fmt::Write};
 
 /// Longest sentence made from a rule, characters.
@@ -130,11 +130,11 @@ pub(super) fn limit_reached(limit: &Limit, terse: bool) -> Cow<'_, str> {
     }
     let max = limit.scale.show(limit.max);
     let scope = match limit.scope {
-        crate::limit::Scope::Session => "session",
-        crate::limit::Scope::Grant => "grant",
-        crate::limit::Scope::Server => "server",
-        crate::limit::Scope::All => "gateway",
-        crate::limit::Scope::Caller => "caller",
+        proto_ledger::limit::Scope::Session => "session",
+        proto_ledger::limit::Scope::Grant => "grant",
+        proto_ledger::limit::Scope::Server => "server",
+        proto_ledger::limit::Scope::All => "gateway",
+        proto_ledger::limit::Scope::Caller => "caller",
     };
     match limit.kind {
         _ if terse => "A limit of the policy is reached".into(),
@@ -190,9 +190,11 @@ pub(super) fn never_fits(limit: &Limit, terse: bool) -> String {
 }
 
 /// For an agent. A short window rolls as a rule, so that is not worth a word.
-fn per_window(window: crate::limit::Window) -> String {
+fn per_window(window: proto_ledger::limit::Window) -> String {
     let length = window.span_ms().filter(|_| window.is_short());
-    per(&length.map_or(window, crate::limit::Window::Duration).name())
+    per(&length
+        .map_or(window, proto_ledger::limit::Window::Duration)
+        .name())
 }
 
 /// `per minute`, `in 90s`.

@@ -1,10 +1,8 @@
 //! What a policy needs of the gateway beyond a call's own bytes. A gateway does none of that work for a policy that does not.
 
 use super::ir::{FixedValue, Guards, Policy, ResultMax, Scan};
-use crate::{
-    marks,
-    mask::{Mask, MaskAction, MaskSide},
-};
+use crate::mask::{Mask, MaskAction, MaskSide};
+use proto_ledger::marks;
 use std::{collections::BTreeSet, sync::Arc};
 
 #[derive(Clone, Debug)]

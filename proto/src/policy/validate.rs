@@ -6,9 +6,9 @@ use super::{
 };
 use crate::{
     doc::{Pos, Problem},
-    limit::{Kind, Scale},
     names::{Glob, fold},
 };
+use proto_ledger::limit::{Kind, Scale};
 use std::{
     collections::{HashMap, HashSet},
     iter,

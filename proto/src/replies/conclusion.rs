@@ -2,10 +2,8 @@
 //! response on a resumed stream.
 
 use super::{Awaited, Reading, RequestKind};
-use crate::{
-    limit::Outcome,
-    scan::{Kind, Object},
-};
+use crate::scan::{Kind, Object};
+use proto_ledger::limit::Outcome;
 
 /// How a task or a polled call has ended.
 #[derive(Debug)]

@@ -1,10 +1,10 @@
 //! What an id, a status or an error code in a reply means.
 
 use crate::{
-    limit::Outcome,
     mcp::Era,
     scan::{Kind, Value},
 };
+use proto_ledger::limit::Outcome;
 use std::num::NonZeroU64;
 
 /// Whether the body of an HTTP error comes from something in front of the server, or from its transport, although it has this

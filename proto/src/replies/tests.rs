@@ -189,7 +189,7 @@ fn a_list_is_filtered_in_every_form_and_refused_if_it_is_too_long_for_that() {
     let site = policy::compile::Site {
         server: "s",
         policy: "p",
-        secret: &crate::limit::HashKey([0; 16]),
+        secret: &proto_ledger::limit::HashKey([0; 16]),
         sessions_per_grant: 8,
     };
     let loaded = policy::load(r#"{"version":"1","default":"allow","hide":["secret"]}"#).unwrap();

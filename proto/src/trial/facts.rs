@@ -4,7 +4,6 @@ use super::{Circumstances, Trial};
 use crate::{
     decide::{Answer, Fact, Facts, Marked, Pin},
     identity::Claims,
-    limit::{CounterKey, Limit},
     mcp::DefinitionKind,
     policy::{
         ArgumentTypes, Denial, Dispatch, InnerTool, PageOwner, Policy, Rating, Risk, Target,
@@ -12,6 +11,7 @@ use crate::{
     },
     scan::Value,
 };
+use proto_ledger::limit::{CounterKey, Limit};
 use std::cell::{Cell, OnceCell};
 
 pub(super) struct GivenFacts<'a> {

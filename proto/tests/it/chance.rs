@@ -8,7 +8,7 @@ impl Chance {
         Self(seed)
     }
     pub fn roll(&mut self) -> u64 {
-        proto::rng::next(&mut self.0)
+        proto_ledger::rng::next(&mut self.0)
     }
     /// From `low` to `high`, both possible.
     pub fn between(&mut self, low: u64, high: u64) -> u64 {

@@ -13,6 +13,7 @@ use std::{
 };
 
 const SRC: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src");
+const LEDGER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/ledger/src");
 
 struct Source {
     /// `["policy", "dialect"]` for `policy/dialect/mod.rs`.
@@ -21,16 +22,16 @@ struct Source {
     text: String,
 }
 
-fn sources() -> Vec<Source> {
+fn sources(top: &str) -> Vec<Source> {
     let mut sources = Vec::new();
-    let mut folders = vec![PathBuf::from(SRC)];
+    let mut folders = vec![PathBuf::from(top)];
     while let Some(folder) = folders.pop() {
         for entry in fs::read_dir(folder).unwrap() {
             let path = entry.unwrap().path();
             if path.is_dir() {
                 folders.push(path);
             } else if path.extension().is_some_and(|extension| extension == "rs") {
-                sources.push(source(&path));
+                sources.push(source(top, &path));
             }
         }
     }
@@ -38,8 +39,8 @@ fn sources() -> Vec<Source> {
     sources
 }
 
-fn source(path: &Path) -> Source {
-    let relative = path.strip_prefix(SRC).unwrap().with_extension("");
+fn source(top: &str, path: &Path) -> Source {
+    let relative = path.strip_prefix(top).unwrap().with_extension("");
     let names = relative
         .iter()
         .map(|name| name.to_str().unwrap().to_owned());
@@ -174,13 +175,19 @@ fn upward(folder: &[String], sources: &[Source]) -> Vec<String> {
 
 #[test]
 fn modules_import_only_what_is_listed_below_them() {
-    let sources = sources();
-    for folder in ["", "policy", "limit", "mask"] {
+    for (top, folder) in [
+        (SRC, ""),
+        (SRC, "policy"),
+        (SRC, "mask"),
+        (LEDGER, ""),
+        (LEDGER, "limit"),
+    ] {
+        let sources = sources(top);
         let path: Vec<String> = folder.split_terminator('/').map(str::to_owned).collect();
         let wrong = upward(&path, &sources);
         assert!(
             wrong.is_empty(),
-            "against the list in src/{folder}: {wrong:#?}"
+            "against the list in {top}/{folder}: {wrong:#?}"
         );
     }
 }
@@ -189,8 +196,9 @@ fn modules_import_only_what_is_listed_below_them() {
 fn a_public_type_has_a_name_of_its_own_in_its_module() {
     let mut types: BTreeMap<(String, String), Vec<String>> = BTreeMap::new();
     // The meaning of a policy and its compiled form have the same parts.
-    for source in sources()
-        .iter()
+    for source in [SRC, LEDGER]
+        .into_iter()
+        .flat_map(sources)
         .filter(|source| source.module != ["policy", "ir"])
     {
         for line in source.text.lines() {

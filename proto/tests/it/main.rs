@@ -1,6 +1,5 @@
 //! The rules, tested through the crate's public face.
 
-mod approval_table;
 mod chance;
 mod layers;
 mod masks;

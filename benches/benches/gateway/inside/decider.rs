@@ -1,13 +1,15 @@
 //! Token → grant → scan → policy → buckets, as a gateway does it.
 
 use super::{CALL_BYTES, Size, load, sha256, world};
-use daemon::{clock, limiter::Limiter, metrics::Metrics, server, view::View};
+use daemon::server;
+use daemon_base::{clock, metrics::Metrics, view::View};
+use daemon_core::state::limiter::Limiter;
 use proto::{
     grant::TokenHash,
-    limit::Outcome,
     policy::{ToolCall, Verdict},
     scan::{self, Body, Sender},
 };
+use proto_ledger::limit::Outcome;
 use std::{
     future::Future,
     hint::black_box,

@@ -10,7 +10,6 @@ pub use decider::Decider;
 pub use through::{Ends, Gateway};
 pub use world::Size;
 
-use daemon::config;
 use proto::grant::TokenHash;
 use std::fmt::Write as _;
 
@@ -43,14 +42,14 @@ fn written(hash: &TokenHash) -> String {
     })
 }
 
-fn load(folder: &std::path::Path, upstream: &str, size: Size) -> config::Loaded {
+fn load(folder: &std::path::Path, upstream: &str, size: Size) -> daemon_config::Loaded {
     let hash = written(&sha256(world::TOKEN.as_bytes()));
     std::fs::write(folder.join("keys.json"), world::KEYS).expect("the keys are written");
     std::fs::write(folder.join("vault.key"), world::VAULT_KEY).expect("the key is written");
     let hash_of = |agent| written(&sha256(world::token_of(agent).as_bytes()));
     let agents = Vec::from_iter((0..size.agents).map(hash_of));
     let text = world::configuration(folder, upstream, (&hash, &agents), size);
-    config::load_text(&text, folder, 1).unwrap_or_else(|problems| {
+    daemon_config::load_text(&text, folder, 1).unwrap_or_else(|problems| {
         let problems: Vec<_> = problems.iter().map(ToString::to_string).collect();
         panic!("{}", problems.join("\n"))
     })

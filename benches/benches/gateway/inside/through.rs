@@ -1,7 +1,8 @@
 //! One call after the other over loopback: client, gateway and upstream in one process, each with its own thread.
 
 use super::{CALL_BYTES, REPLY_BYTES, SMALL, Size, fleet, load, world};
-use daemon::{config, server, spawner::Spawner};
+use daemon::server;
+use daemon_core::servers::spawner::Spawner;
 use proto::mcp::Era;
 use std::{
     io::{Read, Write},
@@ -119,7 +120,7 @@ impl Gateway {
         );
         let link = runtime
             .expect("a runtime")
-            .block_on(daemon::admin::call(&socket, &request));
+            .block_on(daemon_api::client::call(&socket, &request));
         let link = link.expect("a link").url;
         let (host, path) = link["http://".len()..].split_once('/').expect("a path");
         let get = |path: &str, cookie: &str| {
@@ -159,7 +160,8 @@ impl Gateway {
         );
         if has_spans {
             let text = format!("telemetry: {{ otlp: 'http://{upstream}', sample: 0 }}");
-            let section = config::load_text(&text, folder.path(), 1).expect("a configuration");
+            let section =
+                daemon_config::load_text(&text, folder.path(), 1).expect("a configuration");
             loaded.settings.telemetry = section.settings.telemetry;
         }
         let server = server::Server::new(loaded, None, Spawner::default()).expect("a gateway");
@@ -231,18 +233,18 @@ impl Ends {
     /// The same call with a token of the gateway, which has the claims of that person's.
     #[allow(dead_code, reason = "only the count of instructions uses it")]
     pub fn with_own_token(address: SocketAddr) -> Self {
-        let mut token = daemon::identity::AccessToken {
-            expires_ms: daemon::clock::now().unix_ms + 3_600_000,
+        let mut token = daemon_core::auth::identity::AccessToken {
+            expires_ms: daemon_base::clock::now().unix_ms + 3_600_000,
             claims: proto::identity::Jwt::read(world::PERSON)
                 .expect("a token")
                 .claims,
-            sign_in: Some(daemon::view::SignInTag {
+            sign_in: Some(daemon_base::view::SignInTag {
                 id: Some("5f0c1d9e7b3a2c48".into()),
-                began_ms: daemon::clock::now().unix_ms,
+                began_ms: daemon_base::clock::now().unix_ms,
             }),
         };
         token.claims.set("iss", world::ABSENT_ISSUER);
-        let token = token.seal(&daemon::view::Hidden(world::VAULT_KEY.into()));
+        let token = token.seal(&daemon_base::view::Hidden(world::VAULT_KEY.into()));
         let mut ends = Self::connect(address);
         ends.request = ends.edited(&[(world::TOKEN, &token)]).into();
         ends.until_answered();

@@ -200,7 +200,7 @@ impl Chaos {
             6 => Request::Hello {
                 nonce: 1 + self.rng.below(4),
                 secret_check: 1,
-                rules_max: proto::command::RULES_VERSION,
+                rules_max: proto_ledger::command::RULES_VERSION,
             },
             7 => Request::Define {
                 session,

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::clock::MARK_INTERVAL_MS;
-use proto::{
+use proto_ledger::{
     approval::{self, ApprovalId, Fingerprint, Query, Question, State},
     location::{Locate, LocationKey},
 };

@@ -92,7 +92,7 @@ pub(super) struct Net {
     /// The rules that nodes know when they start.
     pub(super) rules_max: u32,
     #[cfg(feature = "faults")]
-    pub(super) faults: proto::faults::Faults,
+    pub(super) faults: proto_ledger::faults::Faults,
     pub(super) wall_off_ms: BTreeMap<u64, i64>,
 }
 

@@ -2,7 +2,7 @@
 //! its limit, which is what the ledger only implies.
 
 use super::{Broken, Line, QuotaAccounts, Scene};
-use proto::limit::{
+use proto_ledger::limit::{
     CounterKey,
     ledger::{
         Balance, LeaseBatch, LeaseBatchReply, LeaseReturn, Ledger, LimitWindow, NodeSession,

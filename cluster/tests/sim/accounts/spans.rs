@@ -76,7 +76,7 @@ impl QuotaAccounts {
     }
 
     /// What a closed session has not spent of a rolling limit may be leased again.
-    pub(super) fn credit_rests(&mut self, session: proto::limit::ledger::NodeSession) {
+    pub(super) fn credit_rests(&mut self, session: proto_ledger::limit::ledger::NodeSession) {
         let rolling = self
             .keys
             .iter()
@@ -90,13 +90,13 @@ impl QuotaAccounts {
     }
 
     /// Whether the ledger's figures of a counter include its last window.
-    pub(super) fn is_rolling(&self, key: proto::limit::CounterKey) -> bool {
+    pub(super) fn is_rolling(&self, key: proto_ledger::limit::CounterKey) -> bool {
         let mut keys = self.keys.iter();
         keys.any(|(own, _, window)| *own == key && window.span_ms().is_some())
     }
 
     /// An operator's change of a rolling counter covers its last window too.
-    pub(super) fn forgive_last(&mut self, key: proto::limit::CounterKey, now_ms: u64) {
+    pub(super) fn forgive_last(&mut self, key: proto_ledger::limit::CounterKey, now_ms: u64) {
         if let Some(window) = self.window_of(key, now_ms).filter(|_| self.is_rolling(key)) {
             self.accounts.entry((key, window - 1)).or_default().reset();
         }

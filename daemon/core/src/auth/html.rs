@@ -1,8 +1,8 @@
 //! The frame of the few pages that a browser sees while its person signs in or connects.
 
-use crate::net::http_io::Response;
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use bytes::Bytes;
+use daemon_base::net::http_io::Response;
 use http::StatusCode;
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 use proto::http1::FieldName;
@@ -52,7 +52,7 @@ pub(super) fn connected(server: &str, warning: Option<&str>) -> String {
 
 /// Those of every page: no script, no framing, no cache, and no URL for another site.
 pub(super) fn headers() -> [(&'static str, String); 5] {
-    let style = STANDARD.encode(crate::base::hash::sha256(STYLE.as_bytes()));
+    let style = STANDARD.encode(daemon_base::hash::sha256(STYLE.as_bytes()));
     let policy = format!(
         "default-src 'none'; style-src 'sha256-{style}'; frame-ancestors 'none'; base-uri 'none'"
     );

@@ -41,15 +41,13 @@ pub use request::{
     state::{Cut, SharedState, Worker},
 };
 
-use crate::{
-    base::{
-        heap::{apart, rarely},
-        view::ALL_SERVERS,
-    },
-    net::http_io::Response,
-};
 use bytes::Bytes;
 use caller::identify;
+use daemon_base::{
+    heap::{apart, rarely},
+    net::http_io::Response,
+    view::ALL_SERVERS,
+};
 use entry::{batch, sse};
 use http::Method;
 use http_body::Body as HttpBody;

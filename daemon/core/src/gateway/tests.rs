@@ -4,17 +4,17 @@ mod ends;
 
 use super::*;
 use crate::{
-    audit::Audit,
-    base::{
-        bounds::Bounds,
-        freshness::Freshness,
-        metrics::Metrics,
-        settings::{AuditFile, AuditSettings, AuditSink},
-        turns,
-        view::{Binding, DefinedIn, HttpTarget, Server, State, Transport, View},
-    },
     servers::upstream::{Upstreams, stdio},
     state::limiter,
+};
+use daemon_base::{
+    audit::Audit,
+    bounds::Bounds,
+    freshness::Freshness,
+    metrics::Metrics,
+    settings::{AuditFile, AuditSettings, AuditSink},
+    turns,
+    view::{Binding, DefinedIn, HttpTarget, Server, State, Transport, View},
 };
 use http::StatusCode;
 use http_body::Frame;
@@ -68,7 +68,7 @@ fn view_with(policy: Option<Policy>, bounds: Bounds) -> View {
 fn view_of(url: &str, policy: Option<Policy>, bounds: Bounds) -> View {
     let target = HttpTarget::new(url.parse().unwrap(), Vec::new(), None);
     let server = Server {
-        name: proto::id::ServerName::new("s"),
+        name: proto_ledger::id::ServerName::new("s"),
         origin: DefinedIn::File,
         transport: Transport::Http(target.unwrap().into()),
         state: State::Session,
@@ -91,7 +91,7 @@ fn view_of(url: &str, policy: Option<Policy>, bounds: Bounds) -> View {
         Default::default(),
         bounds,
     );
-    let hash = crate::base::hash::hash_token(TOKEN.as_bytes());
+    let hash = daemon_base::hash::hash_token(TOKEN.as_bytes());
     view.grants = view
         .grants
         .values()
@@ -122,7 +122,7 @@ fn worker(bounds: Bounds) -> Rc<Worker> {
         metrics,
         stdio.clone(),
         crate::state::peers::Peers::in_memory(),
-        crate::base::seal::Sealer::new(&proto::limit::HashKey(Default::default())),
+        daemon_base::seal::Sealer::new(&proto_ledger::limit::HashKey(Default::default())),
     );
     shared.views.activate(view(bounds).into());
     shared.freshness.confirm(1);
@@ -277,7 +277,7 @@ fn large_arguments_are_masked_on_another_thread_while_other_calls_go_on() {
         let site = policy::compile::Site {
             server: "s",
             policy: "p",
-            secret: &proto::limit::HashKey([7; 16]),
+            secret: &proto_ledger::limit::HashKey([7; 16]),
             sessions_per_grant: 1,
         };
         let policy = policy::compile(&policy::load(text).unwrap().policy, site).unwrap();
@@ -308,7 +308,9 @@ fn large_arguments_are_masked_on_another_thread_while_other_calls_go_on() {
             })
         };
         let (release, released) = std::sync::mpsc::channel::<()>();
-        let occupied = turns::aside(&proto::id::GrantId::new("other"), move || released.recv());
+        let occupied = turns::aside(&proto_ledger::id::GrantId::new("other"), move || {
+            released.recv()
+        });
         let large = call(2 * turns::ASIDE_BYTES);
         for _ in 0..100 {
             call(0).await.unwrap();

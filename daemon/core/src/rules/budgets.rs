@@ -9,21 +9,18 @@ mod notes;
 pub use notes::warn_anew;
 
 use super::approvals::{post, slack_text, webhook_number};
-use crate::{
-    base::{
-        clock,
-        metrics::{BudgetUse, Metrics},
-        view::{ActiveView, DefinedIn, View, Webhook, WebhookEvent, WebhookFormat},
-    },
-    lock,
-    state::{limiter::ReserveError, peers::Peers},
-};
+use crate::state::{limiter::ReserveError, peers::Peers};
 use cluster::handle::{Error, Handle};
+use daemon_base::{
+    clock, lock,
+    metrics::{BudgetUse, Metrics},
+    view::{ActiveView, DefinedIn, View, Webhook, WebhookEvent, WebhookFormat},
+};
 use notes::{BudgetWindow, DENIED, Notes, WatchedBudget};
-use proto::{
+use proto::policy::{BUDGET_RULE, Code};
+use proto_ledger::{
     command::Role,
     limit::{Charge, Scale, Scope, ledger::Counters},
-    policy::{BUDGET_RULE, Code},
     time::rfc3339,
 };
 use serde_json::json;

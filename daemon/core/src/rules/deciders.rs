@@ -1,22 +1,21 @@
 //! Asks an outside decision server about a call, by the evaluation API of AuthZEN 1.0 (docs/src/deciders.md).
 
-use crate::{
-    base::{
-        bounds::Bounds,
-        clock,
-        hash::sha256,
-        view::{Decider, HttpTarget},
-    },
-    net::{fetch::Request, http_client::HttpClient},
-};
 use bytes::Bytes;
+use daemon_base::{
+    bounds::Bounds,
+    clock,
+    hash::sha256,
+    net::{fetch::Request, http_client::HttpClient},
+    view::{Decider, HttpTarget},
+};
 use dashmap::DashMap;
 use http::StatusCode;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use proto::{
-    decide::Answer, http1::FieldName, id::RequestId, identity::Claims, mask::secrets_in,
-    policy::Target, printable, scan::Object,
+    decide::Answer, http1::FieldName, identity::Claims, mask::secrets_in, policy::Target,
+    printable, scan::Object,
 };
+use proto_ledger::id::RequestId;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::time::Duration;

@@ -1,14 +1,13 @@
 //! Tells webhooks of callers whose calls keep failing.
 
 use super::approvals::{post, slack_text, webhook_number};
-use crate::{
+use daemon_base::{
     audit::totals::streak_id,
-    base::{
-        clock,
-        view::{View, WebhookEvent, WebhookFormat},
-    },
+    clock,
+    view::{View, WebhookEvent, WebhookFormat},
 };
-use proto::{admin::figures::CallerCalls, time::rfc3339};
+use proto::admin::figures::CallerCalls;
+use proto_ledger::time::rfc3339;
 use serde_json::{Value, json};
 use std::collections::{HashMap, HashSet};
 

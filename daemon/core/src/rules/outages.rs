@@ -1,6 +1,6 @@
 //! The deciders and scanners whose last question on this node got no answer.
 
-use crate::base::{attempts::Attempts, clock, view::View};
+use daemon_base::{attempts::Attempts, clock, view::View};
 use dashmap::DashMap;
 use http::Uri;
 use std::{
@@ -73,7 +73,7 @@ impl Outages {
                 },
             ) = entry.pair();
             if url.is_some() && url.as_ref() == asked.url(view) && asked.is_used(view) {
-                let since = proto::time::rfc3339(*since_ms);
+                let since = proto_ledger::time::rfc3339(*since_ms);
                 let effect = asked.effect();
                 warnings.push(format!(
                     "{asked}: {effect} for lack of an answer since {since}: {why}"

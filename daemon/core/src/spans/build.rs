@@ -4,13 +4,11 @@ use super::{
     names,
     trace::{Finished, ReplyError},
 };
-use crate::{
-    base::{
-        clock,
-        settings::TelemetrySettings,
-        view::{Server, Transport},
-    },
-    servers::catalog::{Catalog, ListReader},
+use crate::servers::catalog::{Catalog, ListReader};
+use daemon_base::{
+    clock,
+    settings::TelemetrySettings,
+    view::{Server, Transport},
 };
 use opentelemetry_proto::tonic::{
     collector::trace::v1::ExportTraceServiceRequest,
@@ -22,7 +20,8 @@ use opentelemetry_proto::tonic::{
         status::StatusCode,
     },
 };
-use proto::{audit::Record, id::ServerName, mcp, scan::Value, trace::TraceParent};
+use proto::{audit::Record, mcp, scan::Value, trace::TraceParent};
+use proto_ledger::id::ServerName;
 use std::{collections::HashSet, fmt::Display, sync::Arc};
 
 /// Most tools that are remembered as existing because a call of them has succeeded.

@@ -1,16 +1,18 @@
 //! The thread that sends spans to the collector: OTLP over HTTP, as protobuf.
 
 use super::{build::SpanBuilder, trace::Finished};
-use crate::{
-    base::{
-        bounds::Bounds, clock, metrics::Metrics, settings::TelemetrySettings, view::HttpTarget,
-    },
+use bytes::Bytes;
+use daemon_base::{
+    bounds::Bounds,
+    clock,
+    metrics::Metrics,
     net::{
         fetch::{Request, retry_after},
         http_client::{HttpClient, HttpErrorKind},
     },
+    settings::TelemetrySettings,
+    view::HttpTarget,
 };
-use bytes::Bytes;
 use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceResponse;
 use prost::Message as _;
 use std::{sync::Arc, time::Duration};
@@ -60,7 +62,7 @@ pub(super) fn start(
         };
         exporter.run(builder, queue)
     };
-    platform::thread::spawn("spans", run)?;
+    cluster_platform::thread::spawn("spans", run)?;
     Ok(())
 }
 

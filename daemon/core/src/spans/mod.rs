@@ -14,10 +14,8 @@ mod trace;
 
 pub use trace::Trace;
 
-use crate::{
-    base::{metrics::Metrics, settings::TelemetrySettings},
-    servers::catalog::Catalog,
-};
+use crate::servers::catalog::Catalog;
+use daemon_base::{metrics::Metrics, settings::TelemetrySettings};
 use std::{
     sync::{
         Arc,

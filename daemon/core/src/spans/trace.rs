@@ -1,16 +1,16 @@
 //! What one request notes for its spans, and whether they are exported.
 
 use super::{Spans, names};
-use crate::base::{clock, view::Server};
 use bytes::Bytes;
+use daemon_base::{clock, view::Server};
 use proto::{
     audit::Record,
     http1::{FieldName, Fields},
-    id::RequestId,
     mcp,
     scan::Envelope,
     trace::{SAMPLED, TraceParent, TraceParentText},
 };
+use proto_ledger::id::RequestId;
 use smallvec::SmallVec;
 use std::{borrow::Cow, sync::Arc};
 

@@ -44,16 +44,13 @@ pub use reservation::{Charged, Reservation};
 pub use show::{Filter, FoundCounters, LimitState, SHOW_MAX};
 pub use turns::Turn;
 
-use crate::{
-    base::{heap::rarely, metrics::Ledger},
-    lock,
-};
 use cluster::handle::{Clock, Error, Handle};
 use counter::{ChargeError, State, UNREACHABLE_RETRY_MS};
+use daemon_base::{heap::rarely, lock, metrics::Ledger};
 use directory::DirectoryQuota;
-use proto::{
+use proto::policy::{Code, Policy, Usage};
+use proto_ledger::{
     limit::{Charge, CounterKey, Kind, Limit},
-    policy::{Code, Policy, Usage},
     time::Now,
 };
 use reservation::PartialReservation;
@@ -147,10 +144,10 @@ impl Limiter {
 
     /// Counts the limits of one policy in a state directory. It needs no background work, and a runtime of one thread.
     pub fn in_directory(directory: PathBuf, policy: &Policy) -> Self {
-        let handle = Handle::disconnected(crate::base::clock::now());
+        let handle = Handle::disconnected(daemon_base::clock::now());
         Self {
             directory: Some(DirectoryQuota::new(directory, policy).into()),
-            ..Self::new(handle, 0, Arc::new(crate::base::clock::now))
+            ..Self::new(handle, 0, Arc::new(daemon_base::clock::now))
         }
     }
 

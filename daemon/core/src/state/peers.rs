@@ -3,13 +3,10 @@
 //! A stream begins with a [`Preface`], to which the other node replies with one byte. Only then does the request follow, as
 //! HTTP/1.1: until then it is certain that nothing was executed.
 
-use crate::{
-    base::{clock, view::View},
-    lock,
-};
 use cluster::handle::{Handle, RelayStream, Relayed};
+use daemon_base::{clock, lock, view::View};
 use dashmap::DashMap;
-use proto::{
+use proto_ledger::{
     command::Role,
     id::NodeId,
     location::{Locate, LocationKey, Locations},

@@ -5,7 +5,7 @@
 //! it. The rules above that, such as comparing before writing, are the same for both.
 
 use cluster::handle::{Error, Handle};
-use proto::time::Now;
+use proto_ledger::time::Now;
 use std::{
     io,
     path::{Path, PathBuf},
@@ -86,11 +86,11 @@ impl Storage {
 pub(crate) async fn for_each_record(
     cluster: &Handle,
     prefix: &str,
-    mut visit: impl FnMut(proto::vault::Record),
+    mut visit: impl FnMut(proto_ledger::vault::Record),
 ) -> Result<(), cluster::handle::Error> {
     let mut after = String::new();
     loop {
-        let query = proto::vault::Query::List {
+        let query = proto_ledger::vault::Query::List {
             prefix: prefix.to_owned(),
             after,
             most: u32::MAX,

@@ -10,16 +10,14 @@
 //! ```
 
 use super::peers::{Peers, Preface};
-use crate::{
-    audit::totals::{DailyTotals, Day, Header, PART_BYTES_MAX},
-    base::clock,
-};
 use cluster::handle::{Awaited, RelayStream, Relayed};
-use futures_util::future::join_all;
-use proto::{
-    admin::Unheard,
-    command::{NodeId, Role},
+use daemon_base::{
+    audit::totals::{DailyTotals, Day, Header, PART_BYTES_MAX},
+    clock,
 };
+use futures_util::future::join_all;
+use proto::admin::Unheard;
+use proto_ledger::command::{NodeId, Role};
 use serde::{Deserialize, Serialize};
 use std::{
     collections::HashMap,

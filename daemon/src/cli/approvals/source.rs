@@ -1,18 +1,15 @@
 //! Where `tollgate approvals` finds calls that wait: at a gateway, and in the state directories of the user's wraps.
 
 use super::details;
-use crate::{
-    cli::status::Gateway,
-    protect::{
-        overview,
-        wraps::directory::{self, all_pages},
-    },
-};
+use crate::cli::status::Gateway;
 use anyhow::{anyhow, ensure};
-use proto::{
-    admin::approvals::{AnswerApproval, Approval, Approvals, GetApproval},
-    approval::ApprovalId,
+use daemon_base::remark;
+use daemon_laptop::protect::{
+    overview,
+    wraps::directory::{self, all_pages},
 };
+use proto::admin::approvals::{AnswerApproval, Approval, Approvals, GetApproval};
+use proto_ledger::approval::ApprovalId;
 use std::{
     io::{self, IsTerminal as _},
     path::PathBuf,

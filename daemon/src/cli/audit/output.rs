@@ -1,8 +1,8 @@
 //! Records and usage as a table, as lines of JSON, or as CSV. Remarks go to standard error.
 
-use crate::{
+use crate::cli::table::{plain, table};
+use daemon_base::{
     audit::read::{Entry, RULE_FIELDS, rule_fields, rule_summary, when},
-    cli::table::{plain, table},
     clock,
 };
 use jiff::{Timestamp, tz::TimeZone};
@@ -13,8 +13,8 @@ use proto::{
         trail::{Amount, AuditPage, Usage},
     },
     printable,
-    time::span,
 };
+use proto_ledger::time::span;
 use serde_json::{Map, Value, json};
 use std::{
     collections::HashSet,

@@ -1,18 +1,18 @@
 //! Where `tollgate audit` gets its records: from a gateway, or from files.
 
 use super::AuditArgs;
-use crate::{
-    admin::ClientError,
+use crate::cli::status::Gateway;
+use anyhow::{Context as _, anyhow, ensure};
+use cluster_platform::sys::OpenOptionsExt as _;
+use daemon_api::client::ClientError;
+use daemon_base::{
     audit::{
         SharedFile,
         read::{Census, Question, Source, merge, rotated_files},
     },
-    cli::status::Gateway,
     clock,
-    protect::wraps::{all_states, default_states},
 };
-use anyhow::{Context as _, anyhow, ensure};
-use platform::sys::OpenOptionsExt as _;
+use daemon_laptop::protect::wraps::{all_states, default_states};
 use proto::admin::trail::{AuditPage, GetAudit, GetUsage, Usage};
 use std::{
     collections::HashSet,

@@ -1,11 +1,12 @@
 //! Names that a configuration and a running gateway's cluster both have, which the gateway would reject.
 
-use crate::{admin::call, config::Loaded};
+use daemon_api::client::call;
+use daemon_config::Loaded;
 use proto::{
     admin::control::{List, Resource, kind_word},
-    control::Kind,
     grant::is_imported,
 };
+use proto_ledger::control::Kind;
 use std::path::Path;
 
 /// What is in the cluster of the gateway at a socket.

@@ -1,12 +1,12 @@
 //! Reads the file of `check --definitions`. A parsed schema takes many times the memory of its
 //! text, so the tools are parsed one at a time.
 
-use crate::{
-    catalog::{Guess, ToolDefinition},
-    cli::tools::RatedTools,
-};
+use crate::cli::tools::RatedTools;
 use anyhow::{Context as _, ensure};
-use proto::scan::{Value, value::Type};
+use proto::{
+    scan::{Value, value::Type},
+    tool_risk::{Guess, ToolDefinition},
+};
 use serde::Deserialize;
 use serde_json::value::RawValue;
 

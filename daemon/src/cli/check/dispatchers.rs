@@ -1,9 +1,7 @@
 //! What `tollgate check` says about servers with a tool that calls others.
 
-use crate::{
-    cli::tools::RatedTools,
-    config::{FileProblem, PolicyDocument},
-};
+use crate::cli::tools::RatedTools;
+use daemon_config::{FileProblem, PolicyDocument};
 use proto::policy::report;
 
 /// A warning for each such tool that is always denied.

@@ -1,6 +1,7 @@
 //! What `tollgate check` has to say: printed as it comes, or collected for `--json`.
 
-use crate::config::FileProblem;
+use daemon_base::{remark, report};
+use daemon_config::FileProblem;
 use proto::{doc::Severity, policy::report::CallReport, printable};
 use serde_json::{Value, json};
 

@@ -1,14 +1,13 @@
 //! `tollgate check DIR`: the folder that `tollgate apply` takes, checked without a gateway.
 
 use super::{Checked, findings::Findings};
-use crate::{
-    cli::apply,
-    config::{self, PolicyDocument},
-    control::review::review,
-    file,
-};
+use crate::cli::apply;
 use anyhow::Context as _;
-use proto::{control::Kind, doc::Severity, policy::dialect};
+use daemon_admin::control::review::review;
+use daemon_base::file;
+use daemon_config::PolicyDocument;
+use proto::{doc::Severity, policy::dialect};
+use proto_ledger::control::Kind;
 use std::{path::Path, sync::Arc};
 
 /// Stands in for the gateway's configuration. Whether its nodes run commands is not the folder's
@@ -32,7 +31,7 @@ pub(super) fn read(
         Some(path) => file::document(path).with_context(|| path.display().to_string())?,
         None => NO_CONFIG.to_owned(),
     };
-    let files = match config::load_for_review(config.unwrap_or(dir), &text) {
+    let files = match daemon_config::load_for_review(config.unwrap_or(dir), &text) {
         Ok(files) => files,
         Err(problems) => {
             out.problems(problems);

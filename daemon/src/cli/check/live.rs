@@ -1,28 +1,29 @@
 //! `tollgate check --live`: the names and paths in policies against what servers list now.
 
 use super::{dispatchers::inner_calls, findings::Findings};
-use crate::{
-    admin::{ClientError, crowded_endpoints, idle_settings},
-    catalog::{Lister, shown_name},
-    cli::{
-        status::Gateway,
-        tools::{RatedTools, adopt_enforced, guessed, list_by_gateway},
-    },
-    config::{FileProblem, Loaded, PolicyDocument},
-    credentials,
-    view::Server,
+use crate::cli::{
+    status::Gateway,
+    tools::{RatedTools, adopt_enforced, guessed, list_by_gateway},
 };
 use anyhow::bail;
+use daemon_admin::documents::warnings::{crowded_endpoints, idle_settings};
+use daemon_api::client::ClientError;
+use daemon_base::view::Server;
+use daemon_config::{FileProblem, Loaded, PolicyDocument};
+use daemon_core::{
+    auth::credentials,
+    servers::catalog::{Lister, shown_name},
+};
 use proto::{
     admin::{GetView, View, sentences, servers::GetTools},
     doc::{Problem, Severity},
-    id::ServerName,
     policy::{
         Glob, TargetKind,
         report::{self, Declared},
     },
     schema::Schema,
 };
+use proto_ledger::id::ServerName;
 use serde_json::{Value, json};
 use std::{
     collections::{BTreeMap, BTreeSet},

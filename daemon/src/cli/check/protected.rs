@@ -1,8 +1,8 @@
 //! `tollgate check` of the files that `tollgate protect` has written.
 
 use super::{CheckArgs, Checked, findings::Findings, report_policy};
-use crate::protect::overview::{RuleFile, RuleKind, check_server_file};
 use anyhow::ensure;
+use daemon_laptop::protect::overview::{RuleFile, RuleKind, check_server_file};
 
 /// Prints a file's problems; returns nothing if there is an error.
 pub(super) fn read(

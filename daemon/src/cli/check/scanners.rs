@@ -1,10 +1,8 @@
 //! `tollgate check --live`: asks each scanner about its `objects_to` and a harmless sentence.
 
 use super::findings::Findings;
-use crate::{
-    scanners::{self, Verdict},
-    view::View,
-};
+use daemon_base::view::View;
+use daemon_core::rules::scanners::{self, Verdict};
 
 /// Prints a line for each scanner that answers, and returns a line for each that does not.
 pub(super) fn try_all(out: &mut Findings, view: &View) -> anyhow::Result<Vec<String>> {

@@ -1,7 +1,7 @@
 //! Names the declared secrets of servers, as `unmask` takes them.
 
 use super::findings::Findings;
-use crate::view::View;
+use daemon_base::view::View;
 use std::path::Path;
 
 /// Prints a line for each server of a file or a folder that has declared secrets.

@@ -2,21 +2,20 @@
 //! request.
 
 use super::{dispatchers::inner_calls, findings::Findings, live::Definitions};
-use crate::{
-    catalog::{GuessedTools, dispatch_of_call},
-    cli::tools::RatedTools,
-    clock,
-    config::PolicyDocument,
-    file,
+use crate::cli::tools::RatedTools;
+use anyhow::{Context as _, anyhow, ensure};
+use daemon_base::{
+    clock, file,
     view::{PinMode, View},
 };
-use anyhow::{Context as _, anyhow, ensure};
+use daemon_config::PolicyDocument;
 use proto::{
     identity::Claims,
     policy::{
         Target, TargetKind,
         report::{CallReport, UNDETERMINED},
     },
+    tool_risk::{GuessedTools, dispatch_of_call},
     trial::{self, Circumstances, Trial},
 };
 use std::{

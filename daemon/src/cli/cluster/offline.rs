@@ -4,14 +4,7 @@ mod bootstrap;
 mod lost_keys;
 
 use super::undone;
-use crate::{
-    audit::totals,
-    clock,
-    control::stops,
-    logs,
-    server::{node::join_secret, withdrawals},
-    settings::{ClusterSettings, JoinToken, LogSettings},
-};
+use crate::server::{node::join_secret, withdrawals};
 use ::cluster::{
     handle::{Failure, Stop},
     identity::{DataDir, Identity, peek},
@@ -19,7 +12,13 @@ use ::cluster::{
     setup::{self, SetupError},
 };
 use anyhow::{Context as _, bail, ensure};
-use proto::{
+use daemon_admin::control::stops;
+use daemon_base::{
+    audit::totals,
+    clock, logs,
+    settings::{ClusterSettings, JoinToken, LogSettings},
+};
+use proto_ledger::{
     command::{MemberRefusal, Role},
     limit::ledger::Bounds,
 };
@@ -175,7 +174,7 @@ fn enter(
 
 /// Waits for SIGTERM in the first process of a container, which the signal does not end by itself.
 async fn terminated_as_init() {
-    if std::process::id() == 1 && crate::sys::guarded_child::terminated().await.is_ok() {
+    if std::process::id() == 1 && daemon_base::sys::guarded_child::terminated().await.is_ok() {
         return;
     }
     std::future::pending().await
@@ -336,5 +335,5 @@ fn read(path: &Path) -> anyhow::Result<String> {
 }
 
 fn bounded(from: impl io::Read) -> anyhow::Result<String> {
-    Ok(crate::file::text(from, TOKEN_BYTES_MAX)?)
+    Ok(daemon_base::file::text(from, TOKEN_BYTES_MAX)?)
 }

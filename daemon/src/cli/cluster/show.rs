@@ -1,14 +1,12 @@
 //! The cluster's state for people.
 
-use crate::{
-    admin::troubles::CLOCK_OFFSET_MS_MAX,
-    cli::table::{plain, table},
+use crate::cli::table::{plain, table};
+use daemon_admin::nodes::troubles::CLOCK_OFFSET_MS_MAX;
+use proto::admin::{
+    members::{Cluster, KnownMember, Led, Member},
+    nodes::Fleet,
 };
-use proto::{
-    admin::{
-        members::{Cluster, KnownMember, Led, Member},
-        nodes::Fleet,
-    },
+use proto_ledger::{
     command::Role,
     time::{rfc3339, span},
 };

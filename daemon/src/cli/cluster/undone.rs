@@ -1,8 +1,8 @@
 //! What a cluster that begins from an older state no longer knows.
 
 use crate::cli::table::plain;
-use crate::config::documents::StoredGrant;
-use proto::{
+use daemon_config::documents::StoredGrant;
+use proto_ledger::{
     control::{Control, Kind, Resource},
     time::{rfc3339, span},
 };
@@ -17,7 +17,7 @@ pub(super) fn text(control: &Control, state_ms: u64, now_ms: u64) -> String {
         "# The state is that of {}, {age} ago. Every later change is undone, REVOCATIONS TOO.\n",
         rfc3339(state_ms)
     );
-    let stops = crate::control::stops::all(control).map(|(_, stop)| stop);
+    let stops = daemon_admin::control::stops::all(control).map(|(_, stop)| stop);
     let stops: Vec<_> = stops
         .filter(|stop| stop.is_in_force(now_ms))
         .take(NAMED_MAX)

@@ -1,7 +1,7 @@
 //! The demo's simulated agents. They make real calls, under grants of their own, while somebody looks at the dashboard.
 
 use super::{call_body, request_body};
-use crate::clock;
+use daemon_base::clock;
 use serde_json::{Value, json};
 use std::{
     io::{self, Read as _, Write as _},

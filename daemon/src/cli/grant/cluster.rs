@@ -1,22 +1,22 @@
 //! Grants of the cluster. Tokens are made here: only their hashes are sent.
 
 use super::{New, NewGrant, bindings, checked, end, many, people};
-use crate::{
-    admin::{ClientError, shortened},
-    cli::{
-        resources::{self, Delete, List, Show},
-        status::{Gateway, print, print_json},
-    },
+use crate::cli::{
+    resources::{self, Delete, List, Show},
+    status::Gateway,
+};
+use daemon_admin::nodes::show::shortened;
+use daemon_api::client::ClientError;
+use daemon_base::{
     clock,
-    config::{documents::unplaced, units::HumanDuration},
     hash::{hash_token, mint_token},
+    remark,
+    terminal::{print, print_json},
 };
+use daemon_config::{documents::unplaced, units::HumanDuration};
 use http::StatusCode;
-use proto::{
-    admin::control::{Amend, Revoke, Rotate, Written},
-    control::Kind,
-    time::parse_rfc3339,
-};
+use proto::admin::control::{Amend, Revoke, Rotate, Written};
+use proto_ledger::{control::Kind, time::parse_rfc3339};
 use serde_json::json;
 use std::process::ExitCode;
 
@@ -252,7 +252,7 @@ fn hand_over(
     let error = match written {
         Ok(written) => {
             if !gateway.json() {
-                resources::explain(&format!("grant {id}: {done}"), &written);
+                daemon_api::client::written::explain(&format!("grant {id}: {done}"), &written);
             }
             return print_token(Some(&written))
                 .map(|()| resources::exit_code(written.nodes.as_ref()));

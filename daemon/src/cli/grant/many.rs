@@ -1,24 +1,19 @@
 //! Many grants at once: made from a table, and revoked by their label.
 
 use super::{New, NewGrant, sheet};
-use crate::{
-    admin::ClientError,
-    cli::{
-        resources,
-        status::{Gateway, print_json},
-    },
-    clock, config,
-    hash::mint_token,
-    sys::guarded_child::EndSignals,
-};
+use crate::cli::{resources, status::Gateway};
 use anyhow::{Context as _, bail, ensure};
+use daemon_api::client::ClientError;
+use daemon_base::{
+    clock, hash::mint_token, remark, sys::guarded_child::EndSignals, terminal::print_json,
+};
 use http::StatusCode;
 use proto::{
     admin::control::{Apply, Document, Folder, List, Resource, Revoke},
-    control::{BODY_BYTES_MAX, Kind},
     policy::Glob,
     printable,
 };
+use proto_ledger::control::{BODY_BYTES_MAX, Kind};
 use serde_json::json;
 use std::{
     collections::HashMap,
@@ -128,7 +123,7 @@ pub(super) fn for_files(path: &Path, defaults: &New) -> anyhow::Result<ExitCode>
     let stanzas: Vec<_> = minted.iter().map(|grant| grant.new.stanza()).collect();
     let text = format!(
         "# Save this as a file of `grants_files`.\n{}",
-        config::yaml(&stanzas)
+        daemon_config::yaml(&stanzas)
     );
     let files = text.len().div_ceil(proto::doc::BYTES_MAX);
     ensure!(
@@ -376,7 +371,7 @@ pub(super) fn revoke(label: &str, dry_run: bool, gateway: &Gateway) -> anyhow::R
             "`tollgate status` on each node names all of these grants that its files still have"
         );
     }
-    resources::explain_nodes(nodes.as_ref());
+    daemon_api::client::written::explain_nodes(nodes.as_ref());
     if gateway.json() {
         print_json(
             &json!({ "revoked": revoked, "not_revoked": left, "dry_run": dry_run, "nodes": nodes }),

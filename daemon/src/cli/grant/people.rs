@@ -1,16 +1,16 @@
 //! Grants of the cluster for people who sign in at an issuer, and the revocation of people.
 
 use crate::cli::{resources, status::Gateway, table::plain};
-use crate::config::documents::StoredGrant;
 use anyhow::{anyhow, ensure};
+use daemon_config::documents::StoredGrant;
 use proto::{
     admin::{
         GetStatus,
         people::{GetPeople, GetPerson, Person},
     },
-    control::Kind,
     identity::Who,
 };
+use proto_ledger::control::Kind;
 use std::process::ExitCode;
 
 /// Most people whom a revocation names.

@@ -1,14 +1,12 @@
 //! `tollgate policy draft`
 
-use crate::{
-    audit::read::when,
-    cli::tools::{ToolsArgs, arguments},
-    policy_form::{
-        draft::{Dialect, draft_of_guesses},
-        recorded_use::RecordedUse,
-    },
-};
+use crate::cli::tools::{ToolsArgs, arguments};
 use anyhow::{Context as _, anyhow, ensure};
+use daemon_base::{audit::read::when, remark};
+use daemon_config::policy_form::{
+    draft::{Dialect, draft_of_guesses},
+    recorded_use::RecordedUse,
+};
 use proto::{policy::Posture, printable};
 use std::process::ExitCode;
 
@@ -46,7 +44,7 @@ fn print(args: &DraftArgs, document: &str) -> anyhow::Result<()> {
     if args.server.json {
         let policy = proto::doc::parse(document)
             .and_then(|root| proto::doc::from_node::<serde_json::Value>(&root));
-        crate::cli::status::print_json(
+        daemon_base::terminal::print_json(
             &policy.ok().context("the draft cannot be written as JSON")?,
         )?;
     } else {

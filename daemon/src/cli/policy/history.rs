@@ -1,15 +1,14 @@
 //! `tollgate policy put --dry-run`, `history` and `rollback`
 
-use crate::{
-    cli::{
-        protect::confirm,
-        resources::{self, Destination},
-        status::Gateway,
-        table::table,
-    },
-    control::EndsEnforcement,
+use crate::cli::{
+    protect::confirm,
+    resources::{self, Destination},
+    status::Gateway,
+    table::table,
 };
 use anyhow::ensure;
+use daemon_api::policies::shadow::EndsEnforcement;
+use daemon_base::remark;
 use proto::admin::policies::{ComparePolicy, GetHistory, History, PolicyMode, Rollback};
 use std::{
     io::{self, IsTerminal as _},
@@ -70,7 +69,7 @@ pub(super) fn dry_run(
     if !gateway.json() {
         compared.remarks.iter().for_each(|line| remark!("{line}"));
     }
-    gateway.print(&compared, resources::compared_text)?;
+    gateway.print(&compared, daemon_api::client::written::compared_text)?;
     ensure!(
         compared.version.is_some() || compared.old_revision.is_none(),
         "the policy `{name}` is in the node's files: change it there"

@@ -1,12 +1,11 @@
 //! `tollgate protect --allow`, `--unmask`, `--revoke` and `--settle`.
 
 use super::{confirm, warn_of_outdated};
-use crate::{
-    cli::table::table,
-    protect::{
-        allow::{ServerDoubts, WantedException, revoke},
-        shown,
-    },
+use crate::cli::table::table;
+use daemon_base::report;
+use daemon_laptop::protect::{
+    allow::{ServerDoubts, WantedException, revoke},
+    shown,
 };
 use std::{path::PathBuf, process::ExitCode};
 

@@ -1,8 +1,9 @@
 //! Lists the tools of the entries that `protect` leaves to the hook.
 
 use super::agrees;
-use crate::protect::hook::ListableEntry;
 use anyhow::Context as _;
+use daemon_base::remark;
+use daemon_laptop::protect::hook::ListableEntry;
 use serde::Serialize;
 
 #[derive(Default, Serialize)]

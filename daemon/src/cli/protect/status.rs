@@ -1,9 +1,7 @@
 //! The texts of `tollgate status` and `tollgate tools` for protected servers.
 
-use crate::{
-    cli::table::{plain, table},
-    protect::{Guarded, ServerRow, State, described, overview::Protection, shown},
-};
+use crate::cli::table::{plain, table};
+use daemon_laptop::protect::{Guarded, ServerRow, State, described, overview::Protection, shown};
 use proto::{policy::outlook::ServerOutlook, printable};
 
 pub(in crate::cli) fn protection_text(status: &Protection) -> String {

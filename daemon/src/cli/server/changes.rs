@@ -1,16 +1,15 @@
 //! `tollgate server diff` and `tollgate server accept`
 
-use crate::{
-    cli::status::Gateway,
-    pins::{PinStore, Pins, comparison, set_digest},
-    protect::wraps::block_on,
-};
+use crate::cli::status::Gateway;
 use anyhow::{Context as _, anyhow, bail, ensure};
+use daemon_api::changed_definition::{comparison, set_digest};
+use daemon_core::state::pins::{PinStore, Pins};
+use daemon_laptop::protect::wraps::block_on;
 use proto::{
     admin::pins::{AcceptChanges, ChangedDefinition, Changes, GetChanges},
-    id::ServerName,
     printable,
 };
+use proto_ledger::id::ServerName;
 use std::{
     io::{self, IsTerminal as _},
     path::PathBuf,
@@ -99,7 +98,7 @@ impl Diff {
             .chain(&self.name)
             .cloned()
             .chain(state)
-            .map(|word| crate::sys::programs::shell_word(&word))
+            .map(|word| daemon_base::sys::programs::shell_word(&word))
             .collect();
         words.join(" ")
     }
@@ -263,7 +262,8 @@ pub(super) fn accept(args: &Accept) -> anyhow::Result<ExitCode> {
             _ if digests.is_empty() => {}
             Some(store) => {
                 let unknown = block_on(
-                    Pins::new(store).accept(&ServerName::new(crate::wrap::NAME), digests),
+                    Pins::new(store)
+                        .accept(&ServerName::new(daemon_base::view::WRAP_NAME), digests),
                 )?
                 .map_err(|why| anyhow!(why))?;
                 ensure!(

@@ -1,13 +1,9 @@
 //! The health of servers in words, for `server list`, `server show` and `status`.
 
-use crate::{
-    cli::{status::Gateway, table::plain},
-    clock,
-};
-use proto::{
-    admin::servers::{GetHealth, Health, HealthList, HealthState},
-    time::{parse_rfc3339, span},
-};
+use crate::cli::{status::Gateway, table::plain};
+use daemon_base::clock;
+use proto::admin::servers::{GetHealth, Health, HealthList, HealthState};
+use proto_ledger::time::{parse_rfc3339, span};
 use serde::Serialize;
 
 /// Most servers and nodes that `status` names.

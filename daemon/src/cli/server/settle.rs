@@ -1,16 +1,14 @@
 //! `tollgate server settle` and `tollgate server settled`
 
-use crate::{
-    cli::{
-        status::Gateway,
-        table::table,
-        tools::{arguments, list_by_gateway},
-    },
-    clock,
-    pins::PinStore,
-    protect::wraps::{all_states, answers::WrapAnswers, block_on},
+use crate::cli::{
+    status::Gateway,
+    table::table,
+    tools::{arguments, list_by_gateway},
 };
 use anyhow::{Context as _, Error, ensure};
+use daemon_base::clock;
+use daemon_core::state::pins::PinStore;
+use daemon_laptop::protect::wraps::{all_states, answers::WrapAnswers, block_on};
 use proto::{
     admin::pins::{GetSettled, SettleTool, Settlement, UnsettleTool},
     printable,

@@ -1,6 +1,6 @@
 //! The headers of a protected URL, each written as `Name: value`.
 
-use crate::client_files::headers::PROTOCOL_HEADERS;
+use daemon_config::client_files::headers::PROTOCOL_HEADERS;
 
 /// Combines an entry's headers as its client would. Of several with one name the last counts.
 ///

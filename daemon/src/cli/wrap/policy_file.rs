@@ -1,17 +1,14 @@
 //! The file of `--policy`. Records call the server by its name, and its path names the counters.
 
 use super::WrapArgs;
-use crate::{
-    cli::exposure,
-    file,
-    hash::fingerprint,
-    protect::wraps::{
-        default_states,
-        policy::{PolicyInUse, compile},
-        rule_files::{RuleFiles, follow},
-    },
-};
 use anyhow::Context as _;
+use daemon_base::{file, hash::fingerprint, remark};
+use daemon_config::exposure;
+use daemon_laptop::protect::wraps::{
+    default_states,
+    policy::{PolicyInUse, compile},
+    rule_files::{RuleFiles, follow},
+};
 use proto::policy::{Baseline, Policy};
 use std::{
     env,

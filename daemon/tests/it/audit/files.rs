@@ -1,8 +1,14 @@
 //! Files, without a gateway.
 
 use super::audit;
+use daemon_tests_support::{
+    operator::{err, out},
+    piped::Piped,
+    setups::audit::{column, records},
+    unix_ms,
+};
 use flate2::{Compression, write::GzEncoder};
-use proto::time::rfc3339;
+use proto_ledger::time::rfc3339;
 use serde_json::{Value, json};
 use std::{
     fs::{self, File},
@@ -10,12 +16,6 @@ use std::{
     ops::Range,
     path::Path,
     process::{Output, Stdio},
-};
-use support::{
-    operator::{err, out},
-    piped::Piped,
-    setups::audit::{column, records},
-    unix_ms,
 };
 
 /// 2025-03-03T00:00:00Z
@@ -335,8 +335,8 @@ fn paging_through_a_compressed_file_reads_it_a_few_times_in_either_direction() {
     fs::write(dir.path().join("audit.jsonl.1.gz"), &packed).unwrap();
     let bytes_read = |arguments: &str| {
         let script = format!("\"$0\" audit {FILE} --json {arguments} > found; cat /proc/$$/io");
-        let mut shell = support::program("sh");
-        shell.args(["-c", &script, support::tollgate_binary()]);
+        let mut shell = daemon_tests_support::program("sh");
+        shell.args(["-c", &script, daemon_tests_support::tollgate_binary()]);
         let text = out(&shell.current_dir(&dir).output().unwrap());
         let bytes: Option<usize> = text.split_whitespace().flat_map(str::parse).next();
         let found = fs::read_to_string(dir.path().join("found")).unwrap();

@@ -1,14 +1,14 @@
 //! Running gateways.
 
 use super::audit;
-use serde_json::{Value, json};
-use support::{
+use daemon_tests_support::{
     Gate, ask, eventually, new_token,
     operator::{err, out},
     piped::Piped,
     setups::audit::{asked, calls, column, one_server, records},
     upstream,
 };
+use serde_json::{Value, json};
 
 #[test]
 fn a_follower_sees_each_call_once_while_the_gateway_rotates() {

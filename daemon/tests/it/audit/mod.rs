@@ -5,8 +5,8 @@ mod gateways;
 mod whole;
 mod wrap;
 
+use daemon_tests_support::{program, tollgate_binary};
 use std::process::Command;
-use support::{program, tollgate_binary};
 
 fn audit(arguments: &[&str]) -> Command {
     let mut command = program(tollgate_binary());

@@ -1,9 +1,7 @@
 //! The trail is whole, or says what it lacks (docs/src/audit.md#when-records-can-be-lost).
 
 use crate::withdrawn::plain;
-use rustix::process::Signal;
-use serde_json::{Value, json};
-use support::{
+use daemon_tests_support::{
     calls::config,
     dashboard::{Tab, encoded, request},
     operator::err,
@@ -11,6 +9,8 @@ use support::{
     setups::audit::{column, records},
     *,
 };
+use rustix::process::Signal;
+use serde_json::{Value, json};
 
 #[test]
 fn a_journal_of_the_first_format_yields_its_lines() {

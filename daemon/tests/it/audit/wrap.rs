@@ -1,15 +1,15 @@
 //! The trail of `tollgate wrap`.
 
 use super::audit;
-use serde_json::{Value, json};
-use std::{fs, os::unix::fs::PermissionsExt as _, process::Command};
-use support::{
+use daemon_tests_support::{
     operator::{err, out},
     piped::{Piped, denial},
     program,
     setups::audit::{column, records},
     tollgate_binary,
 };
+use serde_json::{Value, json};
+use std::{fs, os::unix::fs::PermissionsExt as _, process::Command};
 use tempfile::TempDir;
 
 fn home(tools: &Value) -> TempDir {

@@ -1,9 +1,7 @@
 //! What a call is charged to a budget.
 
 use super::{config, draw, edit, operator};
-use serde_json::{Value, json};
-use std::time::Duration;
-use support::{
+use daemon_tests_support::{
     dashboard::Tab,
     issuer::Issuer,
     setups::{
@@ -13,6 +11,8 @@ use support::{
     },
     *,
 };
+use serde_json::{Value, json};
+use std::time::Duration;
 
 fn costs(gate: &Gate, count: usize) -> Vec<Value> {
     let records = gate.audit(count, |line| line["tool"].is_string());

@@ -1,8 +1,8 @@
 //! Prices and budgets in files, in the store and in the dashboard's forms.
 
 use super::{config, draw, operator};
+use daemon_tests_support::{dashboard::Tab, setups::stored::assert_has, *};
 use serde_json::{Value, json};
-use support::{dashboard::Tab, setups::stored::assert_has, *};
 
 fn check(text: &str, more: &[&str]) -> (String, bool) {
     let dir = tempfile::tempdir().unwrap();

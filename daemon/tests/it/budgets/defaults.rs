@@ -1,12 +1,12 @@
 //! What a call counts if it leaves out the argument with its amount.
 
-use serde_json::{Value, json};
-use support::{
+use daemon_tests_support::{
     issuer::changed,
     played::{Played, played},
     setups::stored::assert_has,
     *,
 };
+use serde_json::{Value, json};
 
 /// `seconds` has the default 8 in `render`, and none in `record` and `film`.
 fn studio() -> Played {

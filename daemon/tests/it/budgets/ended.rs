@@ -1,6 +1,8 @@
 //! A counter is in force or has ended, and an ended one raises no alarm.
 
 use super::{config, operator};
+use daemon_tests_support::{dashboard::Tab, operator::admin, setups::stored::assert_has, *};
+use loadtest_server::{Rng, Running};
 use proto::admin::{Counter, GetLimits};
 use rustix::process::Signal;
 use serde_json::{Value, json};
@@ -8,8 +10,6 @@ use std::{
     collections::BTreeMap,
     time::{Duration, UNIX_EPOCH},
 };
-use support::{dashboard::Tab, operator::admin, setups::stored::assert_has, *};
-use test_server::{Rng, Running};
 
 fn start(server: &Running) -> Gate {
     let servers = json!({ "s": { "url": server.url(), "prices": { "echo": 0.25 } } });
@@ -217,7 +217,7 @@ fn the_budget_of_a_grant_that_has_expired_is_no_trouble() {
     let server = upstream();
     let token = new_token();
     let end = system_time().duration_since(UNIX_EPOCH).unwrap() + Duration::from_secs(60);
-    let end = proto::time::rfc3339(end.as_millis() as u64);
+    let end = proto_ledger::time::rfc3339(end.as_millis() as u64);
     let files = config(&server, &token, &json!({}), &json!({ "max": 1 }));
     let gate =
         Gate::start(&files.replace(r#""id":"g""#, &format!(r#""id":"g","expires":"{end}""#)));

@@ -1,9 +1,9 @@
 //! An agent that repeats a call, and a call that waits for a limit.
 
 use super::{config, operator};
+use daemon_tests_support::{dashboard::Tab, operator::figures, setups::stored::assert_has, *};
 use serde_json::{Value, json};
 use std::time::Duration;
-use support::{dashboard::Tab, operator::figures, setups::stored::assert_has, *};
 
 fn limited(limit: Value) -> Value {
     json!({ "all_tools": { "limits": [limit] } })

@@ -8,9 +8,9 @@ mod loops;
 mod streaks;
 mod usage;
 
+use daemon_tests_support::{issuer::changed, operator::Operator, *};
+use loadtest_server::Running;
 use serde_json::{Value, json};
-use support::{issuer::changed, operator::Operator, *};
-use test_server::Running;
 
 /// The servers `s` and `t` with prices, and the grant `g` with both under this policy and budget.
 fn config(server: &Running, token: &Token, policy: &Value, budget: &Value) -> String {

@@ -1,13 +1,13 @@
 //! Calls that keep failing, in the order in which they were made on all nodes.
 
-use serde_json::json;
-use std::time::Duration;
-use support::{
+use daemon_tests_support::{
     nodes::voter_and_two_clients,
     operator::figures,
     setups::{counted_once::answering, stored::assert_has, webhooks::Receiver},
     *,
 };
+use serde_json::json;
+use std::time::Duration;
 
 /// A server whose tool fails if its argument says so.
 fn files(token: &Token) -> String {

@@ -1,10 +1,10 @@
 //! The totals of usage on one node.
 
 use super::{config, draw, edit, operator};
+use daemon_tests_support::{dashboard::Tab, setups::stored::assert_has, *};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 use std::{path::PathBuf, time::Duration};
-use support::{dashboard::Tab, setups::stored::assert_has, *};
 
 fn today(gate: &Gate) -> Value {
     operator(gate).json("usage --from today")["days"][0].clone()

@@ -1,14 +1,14 @@
 //! What becomes of stored credentials when the configuration changes.
 
 use super::office::Office;
-use serde_json::json;
-use support::{
+use daemon_tests_support::{
     hosted::Hosted,
     setups::{
         credentials::{Browser, VAULT_KEY},
         sign_in::field,
     },
 };
+use serde_json::json;
 
 #[test]
 fn a_new_secret_never_goes_to_the_former_issuer_whether_that_was_named_or_not() {
@@ -107,15 +107,17 @@ fn disconnect_while_listening(mode: &str, connect: fn(&Office, &str)) {
     let office = Office::start(&json!({ "s": hosted.entry(mode, &json!({})) }));
     connect(&office, "s");
     let wanted = json!({ "notifications": { "toolsListChanged": true } });
-    let request = support::Client::modern_body("subscriptions/listen", wanted).to_string();
+    let request =
+        daemon_tests_support::Client::modern_body("subscriptions/listen", wanted).to_string();
     let headers = [
         ("MCP-Protocol-Version", "2026-07-28"),
         ("Mcp-Method", "subscriptions/listen"),
     ];
-    let mut stream = support::calls::Open::new(&office.client("s"), "POST", &headers, &request);
+    let mut stream =
+        daemon_tests_support::calls::Open::new(&office.client("s"), "POST", &headers, &request);
     assert_eq!(stream.next()["method"], "notifications/tools/list_changed");
     office.run("server disconnect s --all").unwrap();
-    support::eventually("the stream ends", || stream.data().is_none());
+    daemon_tests_support::eventually("the stream ends", || stream.data().is_none());
 }
 
 #[test]
@@ -158,11 +160,11 @@ fn a_revocation_by_address_ends_a_connection_after_a_restart() {
     let mut office = Office::start(&json!({ "s": hosted.entry("person", &json!({})) }));
     office.connect_person("s");
     office.gate = office.gate.restart(rustix::process::Signal::INT);
-    support::operator::done(
+    daemon_tests_support::operator::done(
         &office.gate,
         &["grant", "revoke", "--who", "email=alice@example.com"],
     );
-    support::eventually("the connection is revoked", || {
+    daemon_tests_support::eventually("the connection is revoked", || {
         hosted.state().refresh.is_empty()
     });
 }
@@ -176,8 +178,8 @@ fn a_revocation_by_a_claim_of_the_sign_in_or_of_a_call_ends_a_connection_after_a
         office.run("grant revoke --who groups=guests").unwrap();
         office.assert_works("s");
         office.gate = office.gate.restart(rustix::process::Signal::INT);
-        support::operator::done(&office.gate, &["grant", "revoke", "--who", who]);
-        support::eventually(who, || hosted.state().refresh.is_empty());
+        daemon_tests_support::operator::done(&office.gate, &["grant", "revoke", "--who", who]);
+        daemon_tests_support::eventually(who, || hosted.state().refresh.is_empty());
     }
 }
 
@@ -219,7 +221,7 @@ fn revoking_a_person_or_deleting_a_stored_server_ends_its_connections_at_the_pro
             subject.as_str().unwrap()
         ))
         .unwrap();
-    support::eventually("the connection is revoked", || {
+    daemon_tests_support::eventually("the connection is revoked", || {
         hosted.state().refresh.is_empty()
     });
     assert_eq!(

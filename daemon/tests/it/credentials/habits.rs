@@ -3,14 +3,14 @@
 use super::office::Office;
 use aws_lc_rs::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
-use serde_json::{Value, json};
-use support::{
+use daemon_tests_support::{
     hosted::{
         Habit::{self, *},
         Hosted,
     },
     setups::credentials::{Browser, User},
 };
+use serde_json::{Value, json};
 
 const ENTRA: &[Habit] = &[HasTenants, ListsNoPkce, RefusesResource, RefusesConsent];
 
@@ -202,7 +202,7 @@ fn a_client_assertion_has_the_form_that_its_provider_wants() {
     let servers = cases.iter().enumerate().map(|(at, (case, _))| {
         (
             format!("s{at}"),
-            support::issuer::changed(case.hosted.entry("client", &case.keys), &client),
+            daemon_tests_support::issuer::changed(case.hosted.entry("client", &case.keys), &client),
         )
     });
     let office = Office::start(&servers.collect());

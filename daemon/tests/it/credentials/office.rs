@@ -1,7 +1,6 @@
 //! A gateway before hosted servers, with a person who signs in at a scripted identity provider.
 
-use serde_json::{Value, json};
-use support::{
+use daemon_tests_support::{
     Client, Gate, Reply, eventually,
     issuer::Issuer,
     setups::{
@@ -9,6 +8,7 @@ use support::{
         sign_in::field,
     },
 };
+use serde_json::{Value, json};
 
 pub struct Office {
     pub gate: Gate,
@@ -48,7 +48,7 @@ impl Office {
             .unwrap();
         let socket = self.gate.path("admin/admin.sock");
         runtime
-            .block_on(daemon::admin::call(&socket, &proto::admin::Reload {}))
+            .block_on(daemon_api::client::call(&socket, &proto::admin::Reload {}))
             .unwrap();
     }
 

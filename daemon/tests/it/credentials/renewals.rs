@@ -1,16 +1,16 @@
 //! Credentials that die, and renewals that are interrupted.
 
 use super::office::Office;
-use rustix::process::Signal;
-use serde_json::{Value, json};
-use std::io::Write as _;
-use support::{
+use daemon_tests_support::{
     Client, Simulation, eventually,
     hosted::{Habit, Hosted, error, plain},
     open,
     piped::Piped,
     setups::credentials::{Browser, User, VAULT_KEY},
 };
+use rustix::process::Signal;
+use serde_json::{Value, json};
+use std::io::Write as _;
 
 fn connected(hosted: &Hosted, keys: &Value) -> Office {
     let office = Office::start(&json!({ "s": hosted.entry("shared", keys) }));

@@ -1,11 +1,8 @@
 //! What needs no server: addresses, challenges, the configuration, and the sealed format.
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use daemon::{
-    config,
-    credentials::{Challenge, open_stored},
-    view::{Hidden, HttpTarget, Zone},
-};
+use daemon_base::view::{Hidden, HttpTarget, Zone};
+use daemon_core::auth::credentials::{Challenge, open_stored};
 use serde_json::Value;
 use std::path::Path;
 
@@ -102,7 +99,7 @@ fn a_challenge_is_read_among_those_of_other_schemes() {
 fn mistakes_in_the_configuration_say_what_to_do() {
     let load = |keys: &str, more: &str| {
         let text = format!("servers: {{ s: {{ url: 'https://a.example/mcp', {keys} }} }}\n{more}");
-        config::load_text(&text, Path::new("/"), 1)
+        daemon_config::load_text(&text, Path::new("/"), 1)
     };
     let key = "auth: { vault_key: 'a key for tests, which is long enough' }";
     for (keys, more, why) in [
@@ -201,7 +198,7 @@ fn mistakes_in_the_configuration_say_what_to_do() {
             .any(|remark| remark.to_string().contains("`auth.client_id`"))
     );
     let loaded = load("oauth: shared, client_id: a, client_secret: hush", key).unwrap();
-    let shown = format!("{}{:?}", config::print_config(&loaded), loaded.view);
+    let shown = format!("{}{:?}", daemon_config::print_config(&loaded), loaded.view);
     assert!(
         !shown.contains("hush") && !shown.contains("long enough"),
         "{shown}"
@@ -215,7 +212,7 @@ fn the_first_sealed_format_opens_only_for_its_key_server_url_and_holder() {
         .unwrap();
     let open = |[key, name, url, holder]: [&str; 4]| {
         let mut target = HttpTarget::new(url.parse().unwrap(), Vec::new(), None).unwrap();
-        target.server = proto::id::ServerName::new(name);
+        target.server = proto_ledger::id::ServerName::new(name);
         let opened = open_stored(
             &[Hidden("newer".into()), Hidden(key.into())],
             &target,
@@ -225,7 +222,7 @@ fn the_first_sealed_format_opens_only_for_its_key_server_url_and_holder() {
         opened.map(|(json, _)| serde_json::from_slice::<Value>(&json).unwrap())
     };
     let right = [
-        support::setups::credentials::VAULT_KEY,
+        daemon_tests_support::setups::credentials::VAULT_KEY,
         "notes",
         "https://notes.example.com/mcp",
         "person/0123",

@@ -1,13 +1,13 @@
 //! Signing in with an account at the identity provider.
 
 use super::Office;
-use serde_json::{Value, json};
-use support::{
+use daemon_tests_support::{
     dashboard::{Tab, between, request},
     issuer::Issuer,
     setups::sign_in::field,
     *,
 };
+use serde_json::{Value, json};
 
 /// Leaves for the provider, which then vouches for these claims, and comes back.
 pub(super) fn arrive(office: &Office, issuer: &Issuer, mut claims: Value) -> Reply {
@@ -142,7 +142,7 @@ fn a_revocation_by_any_claim_ends_a_session() {
     eventually("she is out", || alice.get("grants", &[]).status == 403);
     assert_eq!(arrive(&office, &issuer, claims.clone()).status, 403);
     office.gate.rewrite(&office.config);
-    support::operator::reload(&office.gate);
+    daemon_tests_support::operator::reload(&office.gate);
     tab(&office, &arrive(&office, &issuer, claims)).page("grants");
     assert_eq!(alice.get("grants", &[]).status, 403);
 }
@@ -203,7 +203,10 @@ fn check_warns_of_an_entry_whose_removal_would_raise_a_role() {
     ] {
         let path = office.gate.path("other.yaml");
         std::fs::write(&path, config).unwrap();
-        let said = told(&support::tollgate(&["check", path.to_str().unwrap()]));
+        let said = told(&daemon_tests_support::tollgate(&[
+            "check",
+            path.to_str().unwrap(),
+        ]));
         assert_eq!(
             said.contains("gets the higher role of `leads` when the issuer takes it out of `lu`"),
             is_warned,
@@ -289,7 +292,7 @@ fn removing_an_entry_gives_its_accounts_no_later_role_until_that_is_renamed() {
         .config
         .replace(&format!("- {{ name: ana, role: viewer{lower}"), "");
     office.gate.rewrite(&without);
-    support::operator::reload(&office.gate);
+    daemon_tests_support::operator::reload(&office.gate);
     assert!(!is_admin(&office, &intern));
     office
         .gate
@@ -305,6 +308,6 @@ fn removing_an_entry_gives_its_accounts_no_later_role_until_that_is_renamed() {
     office
         .gate
         .rewrite(&without.replace("name: staff", "name: all-staff"));
-    support::operator::reload(&office.gate);
+    daemon_tests_support::operator::reload(&office.gate);
     assert!(is_admin(&office, &intern));
 }

@@ -1,12 +1,12 @@
 //! The activity and the approvals, in the words of agents and tools.
 
 use super::rules::office;
-use serde_json::json;
-use support::{
+use daemon_tests_support::{
     ask,
     dashboard::{Tab, between},
     told, upstream,
 };
+use serde_json::json;
 
 #[test]
 fn the_activity_opens_with_tool_calls_and_one_field_finds_them() {

@@ -1,15 +1,15 @@
 //! The policy editor records each choice, and loses no rule.
 
 use crate::policy_editor::{EDIT, Screen, before, put, stored};
-use daemon::policy_form::{Action, EMPTY};
-use serde_json::json;
-use std::collections::BTreeMap;
-use support::{
+use daemon_config::policy_form::{Action, EMPTY};
+use daemon_tests_support::{
     operator::Operator,
     played::{played, tools},
     *,
 };
-use test_server::Rng;
+use loadtest_server::Rng;
+use serde_json::json;
+use std::collections::BTreeMap;
 
 const TOOLS: [&str; 3] = ["get_report", "delete_account", "send_mail"];
 const STARTS: [&str; 5] = [
@@ -82,7 +82,7 @@ fn the_last_choice_for_each_tool_is_what_the_saved_policy_does() {
                 Action::Deny => assert_eq!(denial.as_deref(), Some("rule"), "{story}"),
                 Action::Hide => {}
             }
-            let row = daemon::policy_form::PolicyForm::read(&text)
+            let row = daemon_config::policy_form::PolicyForm::read(&text)
                 .unwrap()
                 .row(tool);
             if is_limited || action == Action::Allow {

@@ -1,12 +1,12 @@
 //! One filter gives Activity and Usage their rows, links, counts and export.
 
 use super::{Office, rules::office};
-use serde_json::json;
-use support::{
+use daemon_tests_support::{
     dashboard::{Tab, between, encoded},
     operator::Operator,
     *,
 };
+use serde_json::json;
 
 fn rows(page: &str) -> usize {
     page.matches(r#"<details id="line-"#).count()

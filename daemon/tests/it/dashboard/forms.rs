@@ -1,11 +1,11 @@
 //! Every form works without the script.
 
-use serde_json::json;
-use support::{
+use daemon_tests_support::{
     dashboard::{Tab, between},
     scripted::{http, raw_server},
     *,
 };
+use serde_json::json;
 
 /// The token that a page hands over.
 fn token_in(page: &str) -> Token {

@@ -1,13 +1,13 @@
 //! Who gets in, and who does not.
 
 use super::Office;
-use proto::admin::dashboard::NewLink;
-use serde_json::json;
-use std::{net::TcpStream, time::Duration};
-use support::{
+use daemon_tests_support::{
     dashboard::{Tab, encoded, link, parts, request, try_token},
     *,
 };
+use proto::admin::dashboard::NewLink;
+use serde_json::json;
+use std::{net::TcpStream, time::Duration};
 
 const STOP: [(&str, &str); 2] = [("what", "all"), ("reason", "a drill")];
 
@@ -63,7 +63,7 @@ fn a_late_link_opens_nothing_and_an_unused_listener_closes() {
         .build()
         .unwrap();
     let brief = |valid_s| {
-        runtime.block_on(daemon::admin::call(
+        runtime.block_on(daemon_api::client::call(
             &socket,
             &NewLink {
                 port: None,
@@ -212,7 +212,7 @@ fn a_session_ends_with_signing_out_and_with_its_token() {
         stays.get("grants", &[]).status == 403
     });
     office.gate.rewrite(&office.config);
-    support::operator::reload(&office.gate);
+    daemon_tests_support::operator::reload(&office.gate);
     Tab::sign_in(office.address, &office.token).page("grants");
     assert_eq!(stays.get("grants", &[]).status, 403);
 
@@ -222,7 +222,7 @@ fn a_session_ends_with_signing_out_and_with_its_token() {
         office.config.clone(),
     ] {
         office.gate.rewrite(&config);
-        support::operator::reload(&office.gate);
+        daemon_tests_support::operator::reload(&office.gate);
         assert_eq!(renamed.get("grants", &[]).status, 403);
     }
 }
@@ -367,7 +367,8 @@ fn behind_a_proxy_that_ends_tls_forms_work_and_the_cookie_is_secure() {
     );
     let headers = [host, origin, ("Cookie", cookie)];
     let page = request(office.address, "GET /stop", &headers, "").text();
-    let token = support::dashboard::between(&page, r#"name="form_token" value=""#, "\"");
+    let token =
+        daemon_tests_support::dashboard::between(&page, r#"name="form_token" value=""#, "\"");
     let form = encoded(&[("form_token", token), STOP[0], STOP[1]]);
     assert_eq!(
         request(office.address, "POST /stop", &headers, &form).status,

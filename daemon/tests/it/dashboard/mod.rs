@@ -15,8 +15,8 @@ mod states;
 mod strangers;
 mod trying;
 
+use daemon_tests_support::{Gate, Token, eventually, free_port, new_token};
 use std::net::SocketAddr;
-use support::{Gate, Token, eventually, free_port, new_token};
 
 /// A gateway with `admin.tcp` and one person.
 struct Office {

@@ -4,9 +4,7 @@ use super::{
     Office,
     accounts::{arrive, tab},
 };
-use rustix::process::Signal;
-use serde_json::{Value, json};
-use support::{
+use daemon_tests_support::{
     approver::Approver,
     dashboard::{Tab, between, request},
     issuer::Issuer,
@@ -14,13 +12,15 @@ use support::{
     setups::sign_in::{client, has_keys},
     *,
 };
+use rustix::process::Signal;
+use serde_json::{Value, json};
 
 /// All three admins have tokens. Ana's entry names her subject, Ben's his address, and Cy's no
 /// account. The group `leads` approves with accounts.
 struct Team {
     office: Office,
     issuer: Issuer,
-    server: test_server::Running,
+    server: loadtest_server::Running,
     ben: Token,
     cy: Token,
 }

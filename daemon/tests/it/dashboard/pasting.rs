@@ -1,7 +1,7 @@
 //! Servers that are pasted as clients write them, and their secrets.
 
+use daemon_tests_support::{Gate, ask, dashboard::Tab, new_token, told, upstream};
 use serde_json::json;
-use support::{Gate, ask, dashboard::Tab, new_token, told, upstream};
 
 #[test]
 fn a_command_line_in_any_field_says_what_to_allow() {
@@ -18,7 +18,7 @@ fn a_command_line_in_any_field_says_what_to_allow() {
         );
         assert_eq!(refused.status, 422);
         assert!(
-            support::dashboard::between(&refused.text(), r#"class="problem""#, "</p>")
+            daemon_tests_support::dashboard::between(&refused.text(), r#"class="problem""#, "</p>")
                 .contains("commands_from_cluster")
         );
     }
@@ -40,7 +40,7 @@ fn a_pasted_secret_reaches_its_server_alone_through_restarts_and_new_keys() {
 
     let arrives = |gate: &Gate| {
         server.recorder().clear();
-        support::eventually("it is active", || {
+        daemon_tests_support::eventually("it is active", || {
             ask(gate, &["server", "test", "My-CRM"]).status.success()
         });
         assert_eq!(
@@ -49,13 +49,14 @@ fn a_pasted_secret_reaches_its_server_alone_through_restarts_and_new_keys() {
         );
     };
     let form = tab.page("servers/change?name=My-CRM");
-    let document = support::dashboard::between(&form, "<textarea", "</textarea>")
+    let document = daemon_tests_support::dashboard::between(&form, "<textarea", "</textarea>")
         .split_once('>')
         .unwrap()
         .1
         .replace("&quot;", "\"")
         .replace("&gt;", ">");
-    let version = support::dashboard::between(&form, r#"name="version" value=""#, "\"");
+    let version =
+        daemon_tests_support::dashboard::between(&form, r#"name="version" value=""#, "\"");
     tab.submit(
         "servers/save",
         &[
@@ -89,7 +90,7 @@ fn a_block_with_a_wrong_entry_comes_back_without_its_saved_servers_and_its_secre
             &[("kind", "document"), ("document", &block)],
         )
         .text();
-    let left = support::dashboard::between(&page, "<textarea", "</textarea>");
+    let left = daemon_tests_support::dashboard::between(&page, "<textarea", "</textarea>");
     assert!(
         left.contains("disabledTools") && !left.contains("good") && !page.contains(&secret),
         "{page}"

@@ -4,15 +4,7 @@
 //! on three nodes. It tries all 24 orders of the roles for Activity, and fewer for other pages.
 //! `TOLLGATE_ALL_ORDERS=1` tries all orders of all pages.
 
-use serde_json::json;
-use std::{
-    collections::BTreeSet,
-    fs,
-    net::{SocketAddr, TcpStream},
-    path::Path,
-    thread,
-};
-use support::{
+use daemon_tests_support::{
     Token,
     approver::Approver,
     ask,
@@ -24,6 +16,14 @@ use support::{
     operator::done,
     setups::sign_in::client,
     upstream,
+};
+use serde_json::json;
+use std::{
+    collections::BTreeSet,
+    fs,
+    net::{SocketAddr, TcpStream},
+    path::Path,
+    thread,
 };
 
 const ROLES: [&str; 4] = ["viewer", "approver", "operator", "admin"];

@@ -2,14 +2,14 @@
 
 use super::Office;
 use crate::policy_editor::Screen;
-use serde_json::{Value, json};
-use std::sync::{Arc, Mutex};
-use support::{
+use daemon_tests_support::{
     dashboard::Tab,
     played::played,
     scripted::{Scripted, reply},
     *,
 };
+use serde_json::{Value, json};
+use std::sync::{Arc, Mutex};
 
 /// A gateway with the server `s`, a person of this role, and the grant `g` under a policy with these tools.
 pub(super) fn office(role: &str, server: &Value, tools: &Value, more: &str) -> (Office, Client) {

@@ -1,8 +1,8 @@
 //! A server's prices, and changes that keep what they do not touch.
 
 use crate::policy_editor::Screen;
+use daemon_tests_support::{operator::Operator, *};
 use serde_json::{Value, json};
-use support::{operator::Operator, *};
 
 const CHANGE: &str = "servers/change?name=s";
 

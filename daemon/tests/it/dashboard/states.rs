@@ -1,7 +1,6 @@
 //! The pages of grants and people say what holds now: for whom, until when, and what has ended.
 
-use serde_json::json;
-use support::{
+use daemon_tests_support::{
     approver::Approver,
     dashboard::{Tab, between},
     issuer::Issuer,
@@ -12,12 +11,13 @@ use support::{
     },
     *,
 };
+use serde_json::json;
 
 struct Company {
     gate: Gate,
     tab: Tab,
     issuer: Issuer,
-    _server: test_server::Running,
+    _server: loadtest_server::Running,
 }
 
 impl Company {

@@ -1,12 +1,12 @@
 //! What a server, an agent or a label says stays text on every screen.
 
-use serde_json::json;
-use support::{
+use daemon_tests_support::{
     Gate, Simulation,
     dashboard::{Tab, between},
     eventually, new_token,
 };
-use test_server::{Options, Upstream};
+use loadtest_server::{Options, Upstream};
+use serde_json::json;
 
 const TOOL: &str = "<img/src=x/onerror=alert(1)>";
 const ESCAPED: &str = "&lt;img/src=x/onerror=alert(1)&gt;";

@@ -1,13 +1,13 @@
 //! Trying a call as a grant, and watching it arrive.
 
 use super::Office;
-use serde_json::json;
-use support::{
+use daemon_tests_support::{
     dashboard::{Tab, between},
     *,
 };
+use serde_json::json;
 
-fn office(role: &str, server: &test_server::Running) -> (Office, Tab) {
+fn office(role: &str, server: &loadtest_server::Running) -> (Office, Tab) {
     let require =
         json!([{ "conditions": [{ "path": "args.message", "op": "eq", "value": "hello" }] }]);
     let tools = json!({ "echo": { "require": require, "limits": [{ "counter": "c", "window": "month", "max": 1 }] } });
@@ -20,7 +20,7 @@ fn office(role: &str, server: &test_server::Running) -> (Office, Tab) {
 
 fn office_with(
     role: &str,
-    server: &test_server::Running,
+    server: &loadtest_server::Running,
     policy: &serde_json::Value,
 ) -> (Office, Tab) {
     let policy = inline("p", policy);
@@ -93,7 +93,7 @@ fn a_call_that_a_stop_cuts_may_have_run_and_one_without_a_session_has_not() {
             .config
             .replace(r#""default":"deny""#, r#""default":"allow""#),
     );
-    support::operator::reload(&office.gate);
+    daemon_tests_support::operator::reload(&office.gate);
     let slow = |send: &str| {
         let call = [("name", "g"), ("server", "s"), ("tool", "slow")];
         tab.submit(
@@ -124,7 +124,7 @@ fn a_held_call_ends_with_its_admins_role() {
     let (office, tab) = office("admin", &server);
     let held = office.config.replace("require", "approve");
     office.gate.rewrite(&held);
-    support::operator::reload(&office.gate);
+    daemon_tests_support::operator::reload(&office.gate);
     let decided = attempt(&tab, "hello", "");
     std::thread::scope(|scope| {
         let page = scope.spawn(|| {

@@ -1,10 +1,6 @@
 //! Which keys a backup has, and what a restore says where one is missing (docs/src/restore.md).
 
-use proto::admin::editor::SealSecret;
-use rustix::process::Signal;
-use serde_json::{Value, json};
-use std::{fs, os::unix::fs::PermissionsExt as _, path::Path};
-use support::{
+use daemon_tests_support::{
     Gate, ask, eventually, new_token,
     operator::{admin_with, done},
     program,
@@ -14,6 +10,10 @@ use support::{
     },
     told, tollgate_binary,
 };
+use proto::admin::editor::SealSecret;
+use rustix::process::Signal;
+use serde_json::{Value, json};
+use std::{fs, os::unix::fs::PermissionsExt as _, path::Path};
 
 pub(super) fn is_in(bytes: &[u8], key: &[u8]) -> bool {
     let key = key.trim_ascii();

@@ -6,11 +6,7 @@
 //! one.
 
 use super::backed_up_keys::{is_in, restore};
-use proto::admin::editor::SealSecret;
-use rustix::process::Signal;
-use serde_json::{Value, json};
-use std::fs;
-use support::{
+use daemon_tests_support::{
     Gate, ask,
     calls::text,
     dashboard::Tab,
@@ -26,6 +22,10 @@ use support::{
         sign_in::{client, has_keys},
     },
 };
+use proto::admin::editor::SealSecret;
+use rustix::process::Signal;
+use serde_json::{Value, json};
+use std::fs;
 
 const MANUAL: &str = include_str!("../../../../docs/src/restore.md");
 
@@ -251,7 +251,7 @@ impl Site {
     }
 
     fn below(&mut self, bound: usize) -> usize {
-        proto::rng::next(&mut self.random) as usize % bound
+        proto_ledger::rng::next(&mut self.random) as usize % bound
     }
 
     fn run(&self, line: &str) -> String {

@@ -1,8 +1,8 @@
 //! A backup lies where no server works, and `--undo` finds it.
 
+use daemon_tests_support::setups::import::{BACKUP, FILE, IMPORT, Project, assert_says, serving};
 use serde_json::json;
 use std::os::unix::fs::symlink;
-use support::setups::import::{BACKUP, FILE, IMPORT, Project, assert_says, serving};
 
 #[test]
 fn both_stored_forms_of_a_backup_open_and_the_next_import_takes_them_out_of_the_project() {

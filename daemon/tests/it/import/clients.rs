@@ -1,11 +1,11 @@
 //! Each client is told by its file, gets entries that it reads, and keeps working where it has several files.
 
-use serde_json::json;
-use std::fs;
-use support::{
+use daemon_tests_support::{
     setups::import::{Project, assert_says},
     tollgate_binary,
 };
+use serde_json::json;
+use std::fs;
 
 const ENDPOINT: &str = "http://127.0.0.1:7420/mcp/s";
 const GOOSE: &str = "home/.config/goose/config.yaml";
@@ -360,7 +360,7 @@ fn a_program_in_the_cache_of_npx_is_not_written_into_an_entry_unsaid() {
     // Linux refuses a link to another user's file. A copy by this process could not be started
     // while a child of another test still has its descriptor.
     if fs::hard_link(tollgate_binary(), &program).is_err() {
-        let copied = support::program("cp")
+        let copied = daemon_tests_support::program("cp")
             .arg(tollgate_binary())
             .arg(&program)
             .status();

@@ -1,12 +1,12 @@
 //! An entry means to the gateway what it meant to its client, or it stays and is named.
 
-use serde_json::{Value, json};
-use std::fs;
-use support::{
+use daemon_tests_support::{
     Gate, eventually, loadtest_binary, new_token,
     setups::import::{Project, assert_says},
     tollgate_binary,
 };
+use serde_json::{Value, json};
+use std::fs;
 
 const DESKTOP: &str = "claude_desktop_config.json";
 const CURSOR: &str = ".cursor/mcp.json";

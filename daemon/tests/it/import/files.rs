@@ -1,10 +1,10 @@
 //! An import writes all of its files or none, and keeps secrets private and out of git.
 
-use serde_json::{Value, json};
-use support::{
+use daemon_tests_support::{
     setups::import::{Project, assert_says, with_secret},
     tollgate_binary,
 };
+use serde_json::{Value, json};
 
 #[test]
 fn a_failed_import_leaves_every_file_as_it_was() {
@@ -153,7 +153,7 @@ fn a_gateway_that_gets_the_clients_file_says_what_to_do() {
         r#"{"mcpServers": {"a": {"command": "cat"}}}"#,
         r#"{"servers": {"a": {"type": "stdio", "command": "cat"}}}"#,
     ] {
-        let problems = daemon::config::load_text(text, "/".as_ref(), 1).unwrap_err();
+        let problems = daemon_config::load_text(text, "/".as_ref(), 1).unwrap_err();
         assert_eq!(problems.len(), 1, "{problems:?}");
         assert_says(&problems[0].problem.message, "`tollgate import`");
     }
@@ -168,7 +168,7 @@ fn without_out_a_new_policy_goes_where_no_imported_server_can_write_it() {
         project
     };
     let import = |project: &Project, options: &[&str]| {
-        let mut command = project.command(support::tollgate_binary());
+        let mut command = project.command(daemon_tests_support::tollgate_binary());
         command.current_dir(project.path("app"));
         let output = command
             .args(["import", "--write"])
@@ -213,7 +213,7 @@ fn import_in(project: &Project, folder: &str, options: &[&str]) -> Result<String
     command.current_dir(project.path(folder)).arg("import");
     command.args((!options.contains(&"--undo")).then_some("--write"));
     let output = command.args(options).output().unwrap();
-    let said = support::told(&output);
+    let said = daemon_tests_support::told(&output);
     if output.status.success() {
         Ok(said)
     } else {

@@ -1,10 +1,7 @@
 //! The grants of an import: one caller, which commands and the dashboard can change.
 
 use super::STRICT;
-use rustix::process::Signal;
-use serde_json::json;
-use std::{fs, os::unix::fs::PermissionsExt as _};
-use support::{
+use daemon_tests_support::{
     Gate, Token, ask,
     dashboard::Tab,
     eventually, new_token,
@@ -15,6 +12,9 @@ use support::{
     },
     told, upstream,
 };
+use rustix::process::Signal;
+use serde_json::json;
+use std::{fs, os::unix::fs::PermissionsExt as _};
 
 fn imported(url: &str) -> Project {
     let entry = json!({ "url": url });
@@ -71,7 +71,7 @@ fn status(gate: &Gate, server: &str, token: &Token) -> u16 {
 }
 
 fn import_at(gate: &Gate, arguments: &[&str]) -> std::process::Output {
-    let mut command = support::program(support::tollgate_binary());
+    let mut command = daemon_tests_support::program(daemon_tests_support::tollgate_binary());
     command
         .current_dir(gate.dir.path())
         .env("HOME", gate.path("home"))
@@ -502,7 +502,7 @@ fn no_edit_of_the_file_takes_back_what_a_command_has_restricted() {
     leave_entry(&gate, "grant revoke notes");
     let original = config(&gate);
     let other = new_token();
-    let hash = daemon::hash::hash_token(mail.text.as_bytes()).to_string();
+    let hash = daemon_base::hash::hash_token(mail.text.as_bytes()).to_string();
     for (old, new) in [
         ("mail: allow-all", "notes: allow-all"),
         ("(imported from", "(mine from"),
@@ -527,7 +527,7 @@ fn no_edit_of_the_file_takes_back_what_a_command_has_restricted() {
 fn a_new_setup_has_a_data_directory_of_its_own() {
     let project = imported("http://127.0.0.1:9/mcp");
     let data = || {
-        let local = daemon::config::local(project.path("tollgate.yaml").as_ref());
+        let local = daemon_config::local(project.path("tollgate.yaml").as_ref());
         local.unwrap().cluster.data_dir
     };
     let first = data();

@@ -1,7 +1,7 @@
 //! An entry means to the gateway what it has meant to its client, or it stays.
 
+use daemon_tests_support::setups::import::{Project, assert_says};
 use serde_json::json;
-use support::setups::import::{Project, assert_says};
 
 #[test]
 fn the_working_directory_is_the_project_and_without_one_the_entry_stays() {

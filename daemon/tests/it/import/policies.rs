@@ -1,13 +1,13 @@
 //! The way from `allow-all` to a policy, for a server that was imported before.
 
 use super::STRICT;
-use serde_json::json;
-use std::fs;
-use support::{
+use daemon_tests_support::{
     Gate, eventually,
     setups::import::{Project, assert_says},
     tollgate_binary, upstream,
 };
+use serde_json::json;
+use std::fs;
 
 /// The file of each grant's policy, or the policy's name.
 fn policies(project: &Project) -> Vec<String> {

@@ -4,10 +4,10 @@ use super::{
     plan::{Call, Reading, Shape},
     server::TASKS,
 };
-use platform::simulated;
+use cluster_platform::simulated;
+use daemon_tests_support::{Client, Reply, clock, pause_task, read_reply};
 use serde_json::{Value, json};
 use std::time::{Duration, Instant};
-use support::{Client, Reply, clock, pause_task, read_reply};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     sync::watch,

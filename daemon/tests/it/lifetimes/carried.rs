@@ -1,14 +1,14 @@
 //! Results that reach their client inside another stream than that of their own exchange.
 
-use serde_json::{Value, json};
-use std::io::{Read, Write};
-use support::{
+use daemon_tests_support::{
     approver::Approver,
     calls::config,
     operator::done,
     played::{played, tools},
     *,
 };
+use serde_json::{Value, json};
+use std::io::{Read, Write};
 
 const RESULT_BYTES: usize = 1 << 20;
 /// What the client reads before it leaves, or before the operator cuts the call.
@@ -147,7 +147,7 @@ fn the_record_says_whether_the_client_has_read_the_result() {
 fn a_client_that_reads_nothing_until_its_connection_is_closed_is_recorded_as_such() {
     let _simulation = Simulation::start();
     let download = Download::begin(Carrier::Batch);
-    pause(daemon::bounds::Bounds::default().idle_timeout);
+    pause(daemon_base::bounds::Bounds::default().idle_timeout);
     let line = record(&download.gate);
     assert!(line["end"] == "cut" && line["code"] == "unread", "{line}");
 }
@@ -158,7 +158,7 @@ fn a_result_that_the_end_of_a_drain_cuts_off_is_recorded_as_cut() {
         let _simulation = Simulation::start();
         let mut download = Download::begin(carrier);
         download.gate.signal(rustix::process::Signal::TERM);
-        pause(daemon::bounds::Bounds::default().drain_timeout);
+        pause(daemon_base::bounds::Bounds::default().drain_timeout);
         download.gate.wait();
         let line = record(&download.gate);
         assert!(

@@ -1,6 +1,11 @@
 //! What a visit to eight servers costs the ledger.
 
 use super::simulation_unless_binary;
+use daemon_tests_support::{
+    calls::{config, names, only},
+    *,
+};
+use loadtest_server::Eras;
 use serde_json::{Value, json};
 use std::{
     sync::{
@@ -9,11 +14,6 @@ use std::{
     },
     time::Duration,
 };
-use support::{
-    calls::{config, names, only},
-    *,
-};
-use test_server::Eras;
 
 const CALLS: usize = 20;
 /// Within this time, what a step has caused is committed and shows in the metrics.

@@ -1,15 +1,15 @@
 //! A server whose reply never ends. Waits for a slow client do not count towards a server's
 //! timeout, so other bounds must end such a reply too.
 
+use daemon_tests_support::{
+    played::{Played, played, tools},
+    setups::{import::assert_says, wrap::Home},
+    *,
+};
 use serde_json::{Value, json};
 use std::{
     io::{BufReader, Read, Write},
     time::Duration,
-};
-use support::{
-    played::{Played, played, tools},
-    setups::{import::assert_says, wrap::Home},
-    *,
 };
 
 const JSON: &str = "application/json";

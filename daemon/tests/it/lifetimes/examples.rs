@@ -1,19 +1,19 @@
 //! What operators and clients see of a call's end, in cases that the generated test does not make.
 
-use proto::mcp;
-use serde_json::{Value, json};
-use std::{
-    io::{Read, Write},
-    net::TcpStream,
-    sync::{Arc, Mutex, mpsc},
-};
-use support::{
+use daemon_tests_support::{
     approver::Approver,
     calls::{EVENTS, config},
     operator::done,
     played::{Played, played},
     setups::{files::create, wrap::Home},
     *,
+};
+use proto::mcp;
+use serde_json::{Value, json};
+use std::{
+    io::{Read, Write},
+    net::TcpStream,
+    sync::{Arc, Mutex, mpsc},
 };
 
 /// A server whose tasks are named after their tools, and the tasks that it has cancelled.
@@ -357,7 +357,7 @@ fn a_stored_task_of_a_deleted_grant_does_not_pass_to_a_new_one_with_its_id() {
 
 #[test]
 fn a_personal_key_outlasts_the_cancellation_on_another_node_and_a_deletion_names_a_silent_one() {
-    use support::setups::{
+    use daemon_tests_support::setups::{
         credentials::{VAULT_KEY, operate},
         own_reply::{at, two_nodes},
     };
@@ -420,7 +420,7 @@ fn a_task_is_not_cancelled_at_another_url_and_the_cut_warns_of_that() {
 
 #[test]
 fn after_a_restart_the_revocation_of_a_group_cancels_only_the_tasks_of_its_people() {
-    use support::setups::sign_in::{client, staff, start};
+    use daemon_tests_support::setups::sign_in::{client, staff, start};
     let _simulation = Simulation::beside_processes();
     let (server, cancelled) = server_with_tasks();
     let issuer = issuer::Issuer::start();

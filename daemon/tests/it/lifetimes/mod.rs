@@ -16,8 +16,13 @@ mod spaces;
 mod visits;
 
 use agent::Agent;
+use cluster_platform::simulated;
+use daemon_tests_support::{
+    census::{Census, Needed},
+    operator::done,
+    *,
+};
 use plan::{Call, Disturbance, GRANTS, Plan, Reading};
-use platform::simulated;
 use rustix::process::Signal;
 use serde_json::{Value, json};
 use server::{Execution, Executions, Server};
@@ -25,11 +30,6 @@ use std::{
     collections::BTreeSet,
     sync::{Arc, Mutex},
     time::{Duration, Instant},
-};
-use support::{
-    census::{Census, Needed},
-    operator::done,
-    *,
 };
 use tokio::sync::watch;
 

@@ -63,7 +63,7 @@ pub struct Plan {
 }
 
 pub fn pick<T: Copy>(state: &mut u64, choices: &[T]) -> T {
-    choices[proto::rng::next(state) as usize % choices.len()]
+    choices[proto_ledger::rng::next(state) as usize % choices.len()]
 }
 
 impl Plan {
@@ -76,7 +76,9 @@ impl Plan {
                 .map(|at| Call::generate(at, &mut state))
                 .collect(),
             disturbance: all[seed as usize % all.len()],
-            disturbed_after: Duration::from_millis(300 + proto::rng::next(&mut state) % 4_000),
+            disturbed_after: Duration::from_millis(
+                300 + proto_ledger::rng::next(&mut state) % 4_000,
+            ),
         }
     }
 

@@ -1,8 +1,9 @@
 //! A server in the simulation's memory that answers as the plan says, and notes what it was told.
 
 use super::plan::{Call, Shape};
+use cluster_platform::simulated;
+use daemon_tests_support::{census::Census, clock, free_port, pause_task};
 use flate2::{Compression, write::GzEncoder};
-use platform::simulated;
 use serde_json::{Value, json};
 use std::{
     collections::HashMap,
@@ -11,7 +12,6 @@ use std::{
     sync::{Arc, Mutex},
     time::{Duration, Instant},
 };
-use support::{census::Census, clock, free_port, pause_task};
 use tokio::{
     io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader, DuplexStream},
     time::timeout,

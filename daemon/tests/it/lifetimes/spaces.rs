@@ -1,5 +1,11 @@
 //! A server that keeps its JSON reply alive with leading spaces, for proxies with an idle timeout.
 
+use daemon_tests_support::{
+    calls::config,
+    operator::done,
+    played::{played, tools},
+    *,
+};
 use serde_json::json;
 use std::{
     io::{BufReader, Write},
@@ -8,12 +14,6 @@ use std::{
         atomic::{AtomicBool, Ordering::Relaxed},
     },
     time::Duration,
-};
-use support::{
-    calls::config,
-    operator::done,
-    played::{played, tools},
-    *,
 };
 
 const CARD: &str = "4111 1111 1111 1111";

@@ -2,18 +2,18 @@
 //! have no more sessions and streams than those agents need.
 
 use super::{STREAM_END_MAX, check_seeds, plan::pick, simulation_unless_binary};
+use daemon_tests_support::{
+    calls::{EVENTS, Open, config, listening, names, text},
+    census::{Census, Needed},
+    scripted::Scripted,
+    *,
+};
 use serde_json::{Value, json};
 use std::{
     collections::{BTreeMap, BTreeSet},
     io::{Read, Write},
     net::TcpStream,
     sync::{Arc, Mutex},
-};
-use support::{
-    calls::{EVENTS, Open, config, listening, names, text},
-    census::{Census, Needed},
-    scripted::Scripted,
-    *,
 };
 
 const SERVERS: [&str; 2] = ["a", "b"];

@@ -1,6 +1,7 @@
 //! Odd requests and odd replies, each between two ordinary calls on one connection: what the client gets, what reaches the
 //! server, and what is recorded. The cases and their outcomes are in the two text files.
 
+use daemon_tests_support::*;
 use serde_json::{Value, json};
 use std::{
     io::{BufRead, BufReader, Read, Write},
@@ -9,7 +10,6 @@ use std::{
     thread,
     time::Duration,
 };
-use support::*;
 
 const HEAD: &str = "POST /mcp/s HTTP/1.1|Host: localhost|Authorization: Bearer $TOKEN|Content-Type: application/json|\
     MCP-Protocol-Version: 2026-07-28|Mcp-Method: tools/call|Mcp-Name: echo|X: x|Content-Length: $LENGTH||$BODY";

@@ -1,15 +1,15 @@
 //! Surplus answers that the client's own id does not betray.
 
 use super::{SECRET, answering_twice, everything, http};
-use serde_json::{Value, json};
-use std::sync::{Arc, Mutex};
-use support::{
+use daemon_tests_support::{
     Client, Gate,
     calls::{config, text},
     legacy_server::{self, Server, ordinary},
     new_token,
     setups::own_reply::{request, two_nodes},
 };
+use serde_json::{Value, json};
+use std::sync::{Arc, Mutex};
 
 /// A gateway with one pool of connections, and a session for each of several grants.
 fn sessions_at<const GRANTS: usize>(server: Value) -> (Gate, [Client; GRANTS]) {

@@ -1,11 +1,6 @@
 //! A protected server behaves as it did when its client used it directly.
 
-use serde_json::{Value, json};
-use std::{
-    fs,
-    io::{BufRead as _, BufReader},
-};
-use support::{
+use daemon_tests_support::{
     legacy_server::{Server, ordinary},
     piped::Piped,
     setups::{
@@ -13,6 +8,11 @@ use support::{
         protect::{Laptop, SHOP},
     },
     *,
+};
+use serde_json::{Value, json};
+use std::{
+    fs,
+    io::{BufRead as _, BufReader},
 };
 
 fn protected(entry: &Value) -> Laptop {

@@ -1,12 +1,12 @@
 //! The everyday commands on a machine that has protected servers.
 
-use serde_json::{Value, json};
-use std::fs;
-use support::setups::{
+use daemon_tests_support::setups::{
     import::assert_says,
     protect::{BASELINE, Laptop, SHOP, demo_entry},
     wrap::limited,
 };
+use serde_json::{Value, json};
+use std::fs;
 
 const SOURCE: &str = "Using the state of `tollgate protect`";
 const OF_A_GATEWAY: [&str; 5] = [

@@ -1,8 +1,6 @@
 //! The dashboard without a gateway.
 
-use serde_json::json;
-use std::fs;
-use support::{
+use daemon_tests_support::{
     dashboard::{Tab, between, parts, request},
     piped::Piped,
     played::{self, Played, played},
@@ -12,6 +10,8 @@ use support::{
         rules::code,
     },
 };
+use serde_json::json;
+use std::fs;
 
 fn delete(wrap: &mut Piped, customer: &str) -> Option<String> {
     let response = wrap.call("delete_customer", &json!({ "customer_id": customer }));
@@ -59,7 +59,7 @@ fn remove_exception(tab: &Tab) -> String {
 fn start_with_tools(laptop: &Laptop, tab: &Tab) -> Piped {
     let mut wrap = laptop.start("home/shop").initialized();
     wrap.request("tools/list", &json!({}));
-    support::eventually("the tools are pinned", || {
+    daemon_tests_support::eventually("the tools are pinned", || {
         tab.page(SERVER_PAGE).contains("data-tool")
     });
     wrap
@@ -362,7 +362,7 @@ fn a_person_sees_calls_and_answers_them() {
     assert_eq!(delete(&mut wrap, "c1").as_deref(), Some("approval"));
     let dashboard = laptop.dashboard();
     let tab = &dashboard.tab;
-    support::eventually("the call is shown", || {
+    daemon_tests_support::eventually("the call is shown", || {
         tab.page("activity").contains("order 7")
     });
     for (page, parts) in [
@@ -399,7 +399,7 @@ fn a_person_sees_calls_and_answers_them() {
 
     assert_says(&answer(tab, "true"), "may be called once");
     assert_eq!(delete(&mut wrap, "c1"), None);
-    support::eventually("the approved call is offered", || {
+    daemon_tests_support::eventually("the approved call is offered", || {
         tab.page(SERVER_PAGE).contains("servers/allow-call")
     });
     let offered = between(&tab.page(SERVER_PAGE), r#"name="arguments" value=""#, "\"")

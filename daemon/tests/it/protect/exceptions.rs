@@ -1,8 +1,6 @@
 //! Exceptions and outcomes, which are in a server's one file.
 
-use serde_json::{Value, json};
-use std::fs;
-use support::{
+use daemon_tests_support::{
     piped::Piped,
     played::{Played, played},
     setups::{
@@ -11,6 +9,8 @@ use support::{
         rules::code,
     },
 };
+use serde_json::{Value, json};
+use std::fs;
 
 const APP_TOKEN: &str = "bascnCMII2ORej2RItqpZZUNMIe";
 const PASSWORD: &str = "x7Gq2pLm9Rt4";

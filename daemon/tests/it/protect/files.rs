@@ -1,11 +1,11 @@
 //! What `protect` and its undo do to the files of clients.
 
-use serde_json::{Value, json};
-use std::{fs, os::unix::fs::PermissionsExt as _};
-use support::setups::{
+use daemon_tests_support::setups::{
     import::assert_says,
     protect::{BASELINE, Laptop, SHOP, demo_entry},
 };
+use serde_json::{Value, json};
+use std::{fs, os::unix::fs::PermissionsExt as _};
 
 /// Each file with the key of its servers.
 const FILES: [(&str, &str); 14] = [

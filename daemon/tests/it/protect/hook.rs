@@ -8,11 +8,11 @@ mod once;
 mod settings;
 mod stored;
 
-use serde_json::{Value, json};
-use support::setups::{
+use daemon_tests_support::setups::{
     hooks::Verdict,
     protect::{Laptop, SHOP, demo_entry},
 };
+use serde_json::{Value, json};
 
 const PLUGIN: (&str, &str) = ("plugin", "plugin:shop:till");
 const TILL: &str = "home/.config/tollgate/policies/till@user.yaml";

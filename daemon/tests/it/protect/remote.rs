@@ -1,8 +1,6 @@
 //! Entries with a URL, and which entries are understood well enough to be rewritten.
 
-use serde_json::{Value, json};
-use std::fs;
-use support::{
+use daemon_tests_support::{
     legacy_server::{Server, ordinary},
     new_token,
     played::played,
@@ -13,6 +11,8 @@ use support::{
     },
     told,
 };
+use serde_json::{Value, json};
+use std::fs;
 
 #[test]
 fn a_server_at_a_url_gets_its_header_and_no_command_line_has_it() {

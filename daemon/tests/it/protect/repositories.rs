@@ -1,8 +1,6 @@
 //! Whose rules apply among clones, worktrees and projects with the same names.
 
-use serde_json::{Value, json};
-use std::fs;
-use support::{
+use daemon_tests_support::{
     dashboard::between,
     piped::Piped,
     setups::{
@@ -11,6 +9,8 @@ use support::{
         rules::code,
     },
 };
+use serde_json::{Value, json};
+use std::fs;
 
 pub(super) const ALLOW: &str = "--allow demo/delete_customer";
 

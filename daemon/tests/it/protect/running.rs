@@ -1,8 +1,6 @@
 //! The rules under which a protected server runs.
 
-use serde_json::{Value, json};
-use std::{fs, os::unix::fs::symlink};
-use support::{
+use daemon_tests_support::{
     piped::Piped,
     setups::{
         import::assert_says,
@@ -11,6 +9,8 @@ use support::{
         wrap::limited,
     },
 };
+use serde_json::{Value, json};
+use std::{fs, os::unix::fs::symlink};
 
 const NO_ECHO: &str = "version: \"1\"\ndefault: allow\nhide: [echo]\n";
 

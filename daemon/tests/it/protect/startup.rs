@@ -1,11 +1,11 @@
 //! `protect` names all servers that a client starts, and no rewrite changes which those are.
 //! daemon/tests/import/offers.py compares the same with the real clients.
 
-use serde_json::{Value, json};
-use support::setups::{
+use daemon_tests_support::setups::{
     import::assert_says,
     protect::{Laptop, SHOP},
 };
+use serde_json::{Value, json};
 
 const USER: &str = "home/.claude.json";
 const SETTINGS: &str = "home/.claude/settings.json";

@@ -1,13 +1,13 @@
 //! Which entry a command, a page, an exception and a file of rules are about.
 
 use super::repositories::{ALLOW, add_repository, edit, git, shop, verdicts};
-use serde_json::{Value, json};
-use std::{fs, io::Write as _};
-use support::setups::{
+use daemon_tests_support::setups::{
     import::assert_says,
     protect::{Laptop, SHOP, demo_entry, target_field, terminal},
     rules::code,
 };
+use serde_json::{Value, json};
+use std::{fs, io::Write as _};
 
 /// What a command prints, without the padding of its tables.
 fn said(laptop: &Laptop, folder: &str, line: &str) -> String {

@@ -1,10 +1,10 @@
 //! Messages that the SDKs read and the scanner refuses, from commands and from URLs.
 
-use serde_json::{Value, json};
-use support::{
+use daemon_tests_support::{
     legacy_server::{Server, empty, http, ordinary, response},
     setups::remote::{Setup, Way},
 };
+use serde_json::{Value, json};
 use tempfile::TempDir;
 
 /// Answers each request whose id matches the pattern `$2` with the file for its method in the directory `$1`.
@@ -141,7 +141,7 @@ fn a_tool_that_clients_could_read_differently_is_left_out_alone_and_logged() {
                 "{text}"
             );
         }
-        support::eventually("it is logged", || {
+        daemon_tests_support::eventually("it is logged", || {
             setup.gate.log().contains("tools are left out")
         });
     });
@@ -202,7 +202,8 @@ fn string_ids_stay_strings_and_wrap_passes_ids_that_look_like_its_own() {
         .client("s", &setup.token)
         .post(hello.to_string().as_bytes());
     assert!(reply.message()["result"].is_object(), "{reply:?}");
-    let support::setups::remote::Link::Lines(mut wrap) = setup.agent(Way::Wrap).link else {
+    let daemon_tests_support::setups::remote::Link::Lines(mut wrap) = setup.agent(Way::Wrap).link
+    else {
         unreachable!()
     };
     for (id, method) in [("a", "tools/list"), ("4503599627370497", "ping")] {

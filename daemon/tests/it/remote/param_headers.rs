@@ -1,11 +1,6 @@
 //! The `Mcp-Param-*` headers that the gateway makes for a client that cannot send them.
 
-use serde_json::{Value, json};
-use std::sync::{
-    Arc, Mutex,
-    atomic::{AtomicUsize, Ordering::Relaxed},
-};
-use support::{
+use daemon_tests_support::{
     Client,
     calls::{askable, text},
     piped::Piped,
@@ -15,6 +10,11 @@ use support::{
         merged_lists::gate,
         wrap::{Home, limited},
     },
+};
+use serde_json::{Value, json};
+use std::sync::{
+    Arc, Mutex,
+    atomic::{AtomicUsize, Ordering::Relaxed},
 };
 
 /// A Modern server that checks the header of the argument `owner` as the SDKs do.

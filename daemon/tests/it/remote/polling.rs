@@ -1,13 +1,13 @@
 //! A server that ends a call's stream to be polled, before clients that cannot resume a stream themselves.
 
-use serde_json::{Value, json};
-use std::sync::Mutex;
-use support::{
+use daemon_tests_support::{
     calls::Open,
     legacy_server::{Server, empty, http, ordinary, response},
     piped::denial,
     setups::remote::{Setup, Way},
 };
+use serde_json::{Value, json};
+use std::sync::Mutex;
 
 /// The response to a call comes on the second stream that resumes it, unless the server `forgets` its events.
 fn polled(forgets: bool) -> Server {

@@ -1,7 +1,7 @@
 //! How the proxy variables are read, and how a wrong proxy is reported.
 
+use daemon_tests_support::setups::remote::{PASSWORD, tollgate_with};
 use serde_json::json;
-use support::setups::remote::{PASSWORD, tollgate_with};
 
 /// The host of the proxy that a server gets, or the problems. Nothing is sent.
 fn proxy_of(url: &str, proxy: &str, env: &[(&str, &str)]) -> Result<Option<String>, String> {
@@ -11,15 +11,15 @@ fn proxy_of(url: &str, proxy: &str, env: &[(&str, &str)]) -> Result<Option<Strin
             .map(|(_, value)| value.to_string())
     };
     let text = json!({ "servers": { "s": { "url": url, "proxy": proxy } } }).to_string();
-    let sources = daemon::config::Sources {
+    let sources = daemon_config::Sources {
         env: &env,
         builtin: &[],
     };
-    let loaded = daemon::config::load_with(&text, "/".as_ref(), &sources, 1);
+    let loaded = daemon_config::load_with(&text, "/".as_ref(), &sources, 1);
     let loaded =
         loaded.map_err(|problems| problems.iter().map(ToString::to_string).collect::<String>())?;
-    assert!(!daemon::config::print_config(&loaded).contains(PASSWORD));
-    let daemon::view::Transport::Http(target) = &loaded.view.servers["s"].transport else {
+    assert!(!daemon_config::print_config(&loaded).contains(PASSWORD));
+    let daemon_base::view::Transport::Http(target) = &loaded.view.servers["s"].transport else {
         unreachable!()
     };
     Ok(target.pool.proxy.as_ref().map(|proxy| proxy.host.clone()))

@@ -1,5 +1,12 @@
 //! Servers over HTTP+SSE as SDKs take them, and the key `transport`.
 
+use daemon_tests_support::{
+    eventually,
+    legacy_server::response,
+    piped::Piped,
+    scripted::{Scripted, reply},
+    setups::remote::{Link, Setup, Way, tollgate_with},
+};
 use serde_json::{Value, json};
 use std::{
     io::Write,
@@ -8,13 +15,6 @@ use std::{
         Arc, Barrier, Mutex,
         atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
     },
-};
-use support::{
-    eventually,
-    legacy_server::response,
-    piped::Piped,
-    scripted::{Scripted, reply},
-    setups::remote::{Link, Setup, Way, tollgate_with},
 };
 
 /// What a server does with a POST to the URL of its stream.

@@ -1,5 +1,10 @@
 //! Streamable HTTP as SDKs take it: cookies, redirects, closed connections, timeouts and challenges.
 
+use daemon_tests_support::{
+    legacy_server::{Server, empty, http, ordinary, ordinary_with},
+    setups::remote::{Way, before},
+    *,
+};
 use serde_json::json;
 use socket2::{Domain, Socket, Type};
 use std::{
@@ -9,11 +14,6 @@ use std::{
         atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
     },
     time::Duration,
-};
-use support::{
-    legacy_server::{Server, empty, http, ordinary, ordinary_with},
-    setups::remote::{Way, before},
-    *,
 };
 
 /// Each session is on a replica of its own, which its cookies name. `padding` lengthens them.
@@ -217,7 +217,7 @@ fn so_is_one_that_wants_it_only_for_calls() {
 fn a_header_travels_only_if_it_repeats_the_argument_that_the_present_schema_marks() {
     let marked = Arc::new(std::sync::Mutex::new("id"));
     let listed = marked.clone();
-    let server = support::played::played(true, move |asked| {
+    let server = daemon_tests_support::played::played(true, move |asked| {
         if asked.method != "tools/list" {
             return asked.text(asked.head.contains("mcp-param-tenant: acme"));
         }
@@ -228,7 +228,11 @@ fn a_header_travels_only_if_it_repeats_the_argument_that_the_present_schema_mark
     });
     let token = new_token();
     let servers = json!({ "s": server.entry() });
-    let gate = Gate::start(&support::calls::config(&servers, &json!({}), &[&token]));
+    let gate = Gate::start(&daemon_tests_support::calls::config(
+        &servers,
+        &json!({}),
+        &[&token],
+    ));
     for (key, arguments, travels) in [
         (
             "id",
@@ -255,7 +259,7 @@ fn a_header_travels_only_if_it_repeats_the_argument_that_the_present_schema_mark
                 ("Mcp-Param-Tenant", "acme"),
             ];
             let reply = (gate.client(endpoint, &token)).request("POST", &headers, body.as_bytes());
-            let has_arrived = support::calls::text(&reply.message());
+            let has_arrived = daemon_tests_support::calls::text(&reply.message());
             assert_eq!(has_arrived, travels.to_string(), "{name} {arguments}");
         }
     }
@@ -277,8 +281,12 @@ async fn a_silent_or_closed_address_does_not_hold_up_the_next() {
         ([127, 0, 0, 1], free_port()).into(),
     );
     let open_at = open.local_addr().unwrap();
-    let connect =
-        |addresses| tokio::time::timeout(PATIENCE, daemon::http_client::first_to_answer(addresses));
+    let connect = |addresses| {
+        tokio::time::timeout(
+            PATIENCE,
+            daemon_base::net::http_client::first_to_answer(addresses),
+        )
+    };
     let stream = connect(vec![silent_at, closed, open_at])
         .await
         .unwrap()
@@ -308,21 +316,25 @@ fn a_header_without_a_known_mark_travels_after_one_list_if_it_repeats_an_argumen
     for list in ["has no mark", "lacks the tool", "fails", "hangs"] {
         let lists = Arc::new(AtomicUsize::new(0));
         let counted = lists.clone();
-        let server = support::played::played(true, move |asked| {
+        let server = daemon_tests_support::played::played(true, move |asked| {
             if asked.method != "tools/list" {
                 return asked.text(asked.head.contains("mcp-param-tenant: acme"));
             }
             counted.fetch_add(1, Relaxed);
             match list {
-                "has no mark" => asked.result(support::played::tools(["echo"])),
-                "lacks the tool" => asked.result(support::played::tools(["other"])),
+                "has no mark" => asked.result(daemon_tests_support::played::tools(["echo"])),
+                "lacks the tool" => asked.result(daemon_tests_support::played::tools(["other"])),
                 "fails" => asked.raw("500 Failed", ""),
                 _ => _ = asked.stream.peek(&mut [0]),
             }
         });
         let token = new_token();
         let servers = json!({ "s": server.entry() });
-        let gate = Gate::start(&support::calls::config(&servers, &json!({}), &[&token]));
+        let gate = Gate::start(&daemon_tests_support::calls::config(
+            &servers,
+            &json!({}),
+            &[&token],
+        ));
         for (arguments, travels) in [
             (json!({ "tenant": "acme" }), true),
             (json!({ "tenant": { "org": "acme" } }), true),
@@ -340,7 +352,7 @@ fn a_header_without_a_known_mark_travels_after_one_list_if_it_repeats_an_argumen
                 ("Mcp-Param-Tenant", "acme"),
             ];
             let reply = (gate.client("s", &token)).request("POST", &headers, body.as_bytes());
-            let has_arrived = support::calls::text(&reply.message());
+            let has_arrived = daemon_tests_support::calls::text(&reply.message());
             assert_eq!(has_arrived, travels.to_string(), "{list}: {arguments}");
         }
         assert_eq!(lists.load(Relaxed), 1, "{list}");

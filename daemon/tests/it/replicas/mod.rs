@@ -4,16 +4,16 @@ mod moving;
 mod returning;
 mod server;
 
+use daemon_tests_support::{
+    calls::config,
+    setups::{import::assert_says, rules::done},
+    *,
+};
 use proto::admin::approvals::{AnswerApproval, GetApprovals};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 use server::{Condition, Replicas};
 use std::{collections::BTreeSet, time::Duration};
-use support::{
-    calls::config,
-    setups::{import::assert_says, rules::done},
-    *,
-};
 
 const LEGACY: &str = "2025-11-25";
 

@@ -6,12 +6,12 @@ use super::{
     gate_before, in_session, replica_of,
     server::{Condition, Replicas},
 };
+use daemon_tests_support::{Client, Simulation, census::Needed, clock, nodes::RESTARTED, pause};
 use serde_json::json;
 use std::{
     sync::atomic::{AtomicU64, Ordering::Relaxed},
     time::{Duration, Instant},
 };
-use support::{Client, Simulation, census::Needed, clock, nodes::RESTARTED, pause};
 
 const REPLICAS: usize = 4;
 const CHANGES: usize = 6;
@@ -51,7 +51,7 @@ fn sessions_at_a_failing_replica_find_one_that_has_recovered() {
 fn play(seed: u64) {
     let _simulation = Simulation::start();
     let mut state = seed;
-    let mut below = |bound: usize| proto::rng::next(&mut state) as usize % bound;
+    let mut below = |bound: usize| proto_ledger::rng::next(&mut state) as usize % bound;
     let is_modern = seed % 2 == 1;
     let replicas = Replicas::start(REPLICAS, is_modern);
     let mut listed = [true, true, true, false];

@@ -5,9 +5,9 @@ use super::{
     gate_before, in_session, replica_of,
     server::{Condition, Replicas},
 };
+use daemon_tests_support::{Client, Gate, Simulation, clock, nodes::RESTARTED, pause};
 use serde_json::json;
 use std::time::Duration;
-use support::{Client, Gate, Simulation, clock, nodes::RESTARTED, pause};
 
 const OUTAGES: [Condition; 2] = [Condition::Silent, Condition::Busy(503)];
 

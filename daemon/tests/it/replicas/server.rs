@@ -1,7 +1,8 @@
 //! The replicas of a server, in the simulation's memory. Each knows only its own sessions, tasks
 //! and questions.
 
-use platform::simulated::{self, Outage};
+use cluster_platform::simulated::{self, Outage};
+use daemon_tests_support::{census::Census, free_port, pause_task};
 use serde_json::{Value, json};
 use std::{
     collections::{HashMap, HashSet},
@@ -10,7 +11,6 @@ use std::{
     sync::{Arc, Mutex, MutexGuard},
     time::Duration,
 };
-use support::{census::Census, free_port, pause_task};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader, DuplexStream};
 
 const REASON: &str = "We are full, says ana@shop.test";
@@ -234,7 +234,10 @@ impl Replicas {
                 "",
                 json!({ "supportedVersions": ["2026-07-28"], "capabilities": tools }),
             ),
-            (Some("tools/list"), _) => result("", support::played::tools(["run", "ask", "task"])),
+            (Some("tools/list"), _) => result(
+                "",
+                daemon_tests_support::played::tools(["run", "ask", "task"]),
+            ),
             (Some("tasks/get"), _) => result(
                 "",
                 json!({ "resultType": "complete", "taskId": params["taskId"], "status": "working" }),

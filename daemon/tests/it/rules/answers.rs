@@ -1,13 +1,13 @@
 //! No placeholder is written back in an answer to a server's question
 //! (docs/src/masks.md#placeholders).
 
-use serde_json::{Value, json};
-use std::sync::{Arc, Mutex};
-use support::{
+use daemon_tests_support::{
     Gate, new_token,
     played::{Played, played},
     setups::rules::{code, config, masks},
 };
+use serde_json::{Value, json};
+use std::sync::{Arc, Mutex};
 
 /// A server that keeps the messages that it gets.
 fn keeping(is_modern: bool) -> (Played, Arc<Mutex<Vec<Value>>>) {

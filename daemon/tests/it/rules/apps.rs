@@ -1,13 +1,13 @@
 //! MCP Apps under the recommended policies (docs/src/endpoints.md, docs/src/masks.md).
 
-use serde_json::{Value, json};
-use support::{
+use daemon_tests_support::{
     Gate, Token,
     calls::text,
     new_token,
     played::{Played, played},
     setups::rules::{config, done, policy},
 };
+use serde_json::{Value, json};
 
 const PAGE: &str = "ui://app/view.html";
 
@@ -114,7 +114,7 @@ fn a_draft_allows_the_page_of_its_tools_and_no_cache_shares_it() {
     let grant = new_token();
     let gate = Gate::start(&config(&server.entry(), json!({}), &[&grant]));
     let config_file = gate.path("tollgate.yaml");
-    let draft = support::tollgate(&[
+    let draft = daemon_tests_support::tollgate(&[
         "policy",
         "draft",
         "s",

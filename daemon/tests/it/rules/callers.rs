@@ -1,13 +1,13 @@
 //! `like`, conditions on claims, and `set` (docs/src/policies.md).
 
 use super::on_every_way;
-use serde_json::{Value, json};
-use support::{
+use daemon_tests_support::{
     calls::text,
     issuer::Issuer,
     setups::rules::{code, policy},
     *,
 };
+use serde_json::{Value, json};
 
 #[test]
 fn a_fixed_argument_replaces_every_spelling_and_leaves_the_schema_on_every_way_in() {

@@ -1,9 +1,7 @@
 //! `import`, `check`, masks and the log agree on which of a server's values are secrets
 //! (docs/src/masks.md), and no reply repeats one (docs/src/credentials.md).
 
-use serde_json::json;
-use std::io::Write;
-use support::{
+use daemon_tests_support::{
     Gate, ask,
     calls::text,
     dashboard::Tab,
@@ -12,6 +10,8 @@ use support::{
     setups::{import::Project, rules::config},
     told, tollgate_binary,
 };
+use serde_json::json;
+use std::io::Write;
 
 fn generated() -> String {
     format!("a1{}", new_token().sha256.split_off(40))

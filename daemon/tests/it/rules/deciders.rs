@@ -1,14 +1,14 @@
 //! Outside decisions (docs/src/deciders.md). `.ci/long rules` asks the real Cerbos.
 
-use serde_json::{Value, json};
-use std::sync::{Arc, Mutex};
-use support::{
+use daemon_tests_support::{
     calls::text,
     scripted::{Scripted, reply},
     setups::rules::{code, config, done},
     *,
 };
-use test_server::Running;
+use loadtest_server::Running;
+use serde_json::{Value, json};
+use std::sync::{Arc, Mutex};
 
 /// A gateway whose decider answers with the argument `message` of the call, and keeps the questions.
 struct Asking {

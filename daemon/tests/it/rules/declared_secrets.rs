@@ -1,10 +1,7 @@
 //! What a server's document declares to be a secret is replaced in that server's replies, whatever
 //! its name and its form (docs/src/mask-kinds.md).
 
-use proto::admin::editor::SealSecret;
-use serde_json::{Value, json};
-use std::{fs, path::Path};
-use support::{
+use daemon_tests_support::{
     Gate, Token,
     calls::text,
     eventually, new_token,
@@ -18,6 +15,9 @@ use support::{
     },
     told, tollgate_binary,
 };
+use proto::admin::editor::SealSecret;
+use serde_json::{Value, json};
+use std::{fs, path::Path};
 use tempfile::TempDir;
 
 /// No guess takes these for secrets, and `${CHOSEN}` has the last one.

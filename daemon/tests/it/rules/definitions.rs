@@ -1,8 +1,6 @@
 //! Overrides and pins (docs/src/definitions.md).
 
-use serde_json::{Value, json};
-use std::sync::{Mutex, mpsc};
-use support::{
+use daemon_tests_support::{
     calls::text,
     nodes::four_patient,
     played::played,
@@ -10,6 +8,8 @@ use support::{
     setups::rules::{Changing, code, config, digest, done},
     *,
 };
+use serde_json::{Value, json};
+use std::sync::{Mutex, mpsc};
 
 fn names(listed: &Value) -> Vec<&str> {
     let tools = listed["result"]["tools"]

@@ -1,18 +1,18 @@
 //! A server's tool that calls others by name is no way around what holds for those.
 
 use super::{settled::Browser, shown_risks::assert_checked};
-use serde_json::{Value, json};
-use std::sync::{
-    Arc,
-    atomic::{AtomicUsize, Ordering::Relaxed},
-};
-use support::{
+use daemon_tests_support::{
     dashboard::between,
     setups::{
         protect::{Laptop, SHOP, target_field},
         rules::{code, config, done},
     },
     *,
+};
+use serde_json::{Value, json};
+use std::sync::{
+    Arc,
+    atomic::{AtomicUsize, Ordering::Relaxed},
 };
 
 fn gateway(server: &Value, keys: &Value, baseline: &str) -> (Gate, Client) {

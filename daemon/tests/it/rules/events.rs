@@ -1,11 +1,6 @@
 //! The Events extension under policies (docs/src/events.md).
 
-use serde_json::{Value, json};
-use std::{
-    io::Write,
-    sync::{Arc, Mutex, mpsc},
-};
-use support::{
+use daemon_tests_support::{
     Client, Gate, Token,
     approver::Approver,
     calls::Open,
@@ -13,6 +8,11 @@ use support::{
     played::{Played, played},
     setups::rules::{card, code, config, done},
     unix_ms,
+};
+use serde_json::{Value, json};
+use std::{
+    io::Write,
+    sync::{Arc, Mutex, mpsc},
 };
 
 const HOOKS: &str = "https://hooks.example.com";
@@ -65,7 +65,7 @@ impl Mailbox {
                 }
                 "events/subscribe" => {
                     let end_ms = unix_ms() + asked.params["ttlMs"].as_u64().unwrap();
-                    let as_asked = json!(proto::time::rfc3339(end_ms));
+                    let as_asked = json!(proto_ledger::time::rfc3339(end_ms));
                     let end = arguments.get("until").unwrap_or(&as_asked);
                     asked.result(json!({ "id": "w", "refreshBefore": end, "cursor": null }));
                 }

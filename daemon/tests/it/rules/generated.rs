@@ -5,13 +5,7 @@
 //! `TOLLGATE_RULES_FIRST` and `TOLLGATE_RULES_SEEDS` select other seeds.
 
 use super::inner_calls::Toolbox;
-use proto::{
-    admin::editor::TryCall,
-    policy::{Dialect, Glob},
-    rng,
-};
-use serde_json::{Value, json};
-use support::{
+use daemon_tests_support::{
     operator::admin_with,
     setups::{
         import::Project,
@@ -19,6 +13,12 @@ use support::{
     },
     *,
 };
+use proto::{
+    admin::editor::TryCall,
+    policy::{Dialect, Glob},
+};
+use proto_ledger::rng;
+use serde_json::{Value, json};
 
 const TOOLS: [&str; 4] = ["refund", "refund_all", "deploy_prod", "deploy_test"];
 /// The server runs these too, as it does the tools behind its own search.

@@ -1,9 +1,7 @@
 //! A call meets a tool's rules on whichever way it reaches that tool (docs/src/inner-calls.md), and
 //! whichever arguments it leaves out.
 
-use serde_json::{Value, json};
-use std::sync::{Arc, Mutex};
-use support::{
+use daemon_tests_support::{
     approver::Approver,
     calls::text,
     played::{Played, played},
@@ -11,6 +9,8 @@ use support::{
     setups::rules::{card, code, done, policy},
     *,
 };
+use serde_json::{Value, json};
+use std::sync::{Arc, Mutex};
 
 /// A server with three tools that call its others. Each result has a card's number.
 pub(super) struct Toolbox {

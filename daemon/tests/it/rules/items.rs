@@ -1,11 +1,11 @@
 //! Rules for resources and prompts (docs/src/resources.md).
 
-use serde_json::{Value, json};
-use support::{
+use daemon_tests_support::{
     Gate, Simulation, new_token,
     played::{Played, played},
     setups::rules::{card, code, config},
 };
+use serde_json::{Value, json};
 
 fn library(is_modern: bool) -> Played {
     played(is_modern, |asked| {

@@ -1,11 +1,11 @@
 //! `wrap` prints a long reply with which its command has ended.
 
-use serde_json::json;
-use support::{
+use daemon_tests_support::{
     program,
     setups::rules::{is_whole, masks, policy, response},
     tollgate_binary,
 };
+use serde_json::json;
 
 #[test]
 fn wrap_prints_the_reply_with_which_its_command_has_ended() {

@@ -1,9 +1,7 @@
 //! Marks and `after` (docs/src/marks.md).
 
 use super::on_every_way;
-use serde_json::json;
-use std::time::Duration;
-use support::{
+use daemon_tests_support::{
     Gate, Simulation,
     approver::Approver,
     new_token, pause,
@@ -11,6 +9,8 @@ use support::{
     setups::rules::{code, config, done, rules},
     upstream,
 };
+use serde_json::json;
+use std::time::Duration;
 
 #[test]
 fn a_rule_applies_once_its_caller_is_marked_on_every_way_in() {

@@ -4,14 +4,14 @@
 //! denied unless the caller has paused for `marks_last` since, whatever has happened to its grant
 //! or to the gateway's data.
 
-use serde_json::{Value, json};
-use std::{fs, time::Duration};
-use support::{
+use daemon_tests_support::{
     Gate, Simulation, Token, eventually, new_token, pause, program_at,
     setups::rules::{done, policy},
     tollgate_binary, unix_ms, upstream,
 };
-use test_server::Running;
+use loadtest_server::Running;
+use serde_json::{Value, json};
+use std::{fs, time::Duration};
 
 const SEEDS: u64 = 4;
 const STEPS: usize = 30;
@@ -132,7 +132,7 @@ fn run(seed: u64, seen: &mut Vec<Step>) {
             ChangeGrant,
             Restore,
         ];
-        let step = steps[proto::rng::next(&mut state) as usize % steps.len()];
+        let step = steps[proto_ledger::rng::next(&mut state) as usize % steps.len()];
         match step {
             Read | LongRead if !world.may_read => continue,
             Restore if history.contains(&Restore) => continue,

@@ -1,12 +1,7 @@
 //! Masks in lists and instructions (docs/src/mask-kinds.md#lists-and-instructions).
 
 use super::{on_every_way, token};
-use serde_json::{Value, json};
-use std::sync::{
-    Arc,
-    atomic::{AtomicUsize, Ordering::Relaxed},
-};
-use support::{
+use daemon_tests_support::{
     Client, Gate, inline,
     legacy_server::{self, Server, ordinary},
     new_token,
@@ -14,6 +9,11 @@ use support::{
     program,
     setups::rules::policy,
     tollgate_binary,
+};
+use serde_json::{Value, json};
+use std::sync::{
+    Arc,
+    atomic::{AtomicUsize, Ordering::Relaxed},
 };
 
 const LEGACY: &str = "2025-11-25";
@@ -89,7 +89,7 @@ fn assert_masked(reply: &str) {
 }
 
 /// A gateway, and the tokens of a grant without masks and of two with the same masks.
-fn gate_before(entry: &Value) -> (Gate, [support::Token; 3]) {
+fn gate_before(entry: &Value) -> (Gate, [daemon_tests_support::Token; 3]) {
     let tokens = [(); 3].map(|()| new_token());
     let policies = inline("open", &policy(json!({}))) + &inline("masked", &denying_secrets());
     let grants = [
@@ -97,7 +97,7 @@ fn gate_before(entry: &Value) -> (Gate, [support::Token; 3]) {
         ("b", &tokens[1], "masked"),
         ("c", &tokens[2], "masked"),
     ];
-    let sections = support::sections(&policies, &grants);
+    let sections = daemon_tests_support::sections(&policies, &grants);
     let config = format!(
         "servers: {{ s: {entry} }}\nendpoints: {{ found: {{ search: true }} }}\n{sections}"
     );
@@ -191,6 +191,9 @@ fn a_description_is_masked_and_its_tool_can_be_called_on_every_way_in() {
             "{listed}"
         );
         let called = agent.call("echo", json!({ "message": "hello" }));
-        assert!(support::calls::text(&called).contains("hello"), "{called}");
+        assert!(
+            daemon_tests_support::calls::text(&called).contains("hello"),
+            "{called}"
+        );
     });
 }

@@ -1,8 +1,7 @@
 //! Masks and `result_max` (docs/src/masks.md).
 
 use super::{on_every_way, token};
-use serde_json::{Value, json};
-use support::{
+use daemon_tests_support::{
     Gate, ask,
     calls::text,
     new_token,
@@ -10,6 +9,7 @@ use support::{
     setups::rules::{card, code, config},
     told, upstream,
 };
+use serde_json::{Value, json};
 
 fn secrets_everywhere() -> Value {
     json!({ "all_tools": { "mask": [{ "find": ["secrets", "card"], "fields": ["password"] }] } })
@@ -308,10 +308,15 @@ fn the_result_of_a_task_has_the_rules_of_its_own_tool() {
 
 #[test]
 fn a_key_that_a_server_quotes_in_an_error_reaches_no_list_and_no_log() {
-    let server = support::scripted::Scripted::start(|head, message, stream| {
+    let server = daemon_tests_support::scripted::Scripted::start(|head, message, stream| {
         let quoted = head.lines().find(|line| line.contains("sesame"));
         let error = json!({ "jsonrpc": "2.0", "id": message["id"], "error": { "code": -32000, "message": quoted } });
-        support::scripted::reply(stream, "200 OK", "application/json", error.to_string());
+        daemon_tests_support::scripted::reply(
+            stream,
+            "200 OK",
+            "application/json",
+            error.to_string(),
+        );
     });
     let entry = json!({ "url": format!("http://{}/mcp?key=opensesame", server.address) });
     let grant = new_token();

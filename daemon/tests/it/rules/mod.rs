@@ -25,9 +25,11 @@ mod shapes;
 mod shown_risks;
 mod skills;
 
+use daemon_tests_support::{
+    setups::rules::policy,
+    ways::{Agent, World},
+};
 use serde_json::Value;
-use support::setups::rules::policy;
-use support::ways::{Agent, World};
 
 /// Runs `test` on each way side by side.
 fn on_every_way(keys: Value, test: impl Fn(&World, Agent) + Sync) {

@@ -1,16 +1,16 @@
 //! What a call gets when two rules meet. `pairs.txt` has the reply and the audit line for each pair
 //! of the features below, and `UPDATE=1` writes it anew.
 
-use serde_json::{Value, json};
-use std::sync::{
-    Arc,
-    atomic::{AtomicBool, Ordering::Relaxed},
-};
-use support::{
+use daemon_tests_support::{
     played::{Played, played},
     scripted::{Scripted, reply},
     setups::rules::{card, policy},
     *,
+};
+use serde_json::{Value, json};
+use std::sync::{
+    Arc,
+    atomic::{AtomicBool, Ordering::Relaxed},
 };
 
 const SNAPSHOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/it/rules/pairs.txt");

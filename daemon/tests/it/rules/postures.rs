@@ -1,12 +1,7 @@
 //! Postures, the baseline and `audit_args` in a running gateway (docs/src/postures.md).
 
 use super::{on_every_way, token};
-use serde_json::{Value, json};
-use std::{
-    os::unix::fs::PermissionsExt,
-    sync::{Arc, Mutex},
-};
-use support::{
+use daemon_tests_support::{
     piped::Piped,
     played::{Played, played},
     setups::{
@@ -15,6 +10,11 @@ use support::{
     },
     ways::{Entry, World},
     *,
+};
+use serde_json::{Value, json};
+use std::{
+    os::unix::fs::PermissionsExt,
+    sync::{Arc, Mutex},
 };
 
 #[track_caller]

@@ -1,14 +1,6 @@
 //! Outside scanners (docs/src/scanners.md). `.ci/long rules` asks the real NeMo Guardrails.
 
-use serde_json::{Value, json};
-use std::{
-    hash::{BuildHasher, BuildHasherDefault, DefaultHasher},
-    io::{BufReader, Write},
-    net::TcpStream,
-    sync::{Arc, Mutex},
-    time::Duration,
-};
-use support::{
+use daemon_tests_support::{
     approver::Approver,
     calls::Open,
     played::{Asked, Played, played},
@@ -16,6 +8,14 @@ use support::{
     setups::rules::{card, code, config, done, policy},
     ways::{Entry, WAYS, World},
     *,
+};
+use serde_json::{Value, json};
+use std::{
+    hash::{BuildHasher, BuildHasherDefault, DefaultHasher},
+    io::{BufReader, Write},
+    net::TcpStream,
+    sync::{Arc, Mutex},
+    time::Duration,
 };
 
 const NAME: &str = "Ann Lee";

@@ -1,14 +1,7 @@
 //! One answer settles a doubt of the guess (docs/src/postures.md).
 
 use crate::roles::Office;
-use proto::admin::people::AdminRole;
-use serde_json::{Value, json};
-use std::{
-    io::Write as _,
-    process::Output,
-    sync::{Arc, Mutex},
-};
-use support::{
+use daemon_tests_support::{
     dashboard::{Tab, between},
     piped::Piped,
     played::{Played, played},
@@ -19,6 +12,13 @@ use support::{
         wrap::Home,
     },
     *,
+};
+use proto::admin::people::AdminRole;
+use serde_json::{Value, json};
+use std::{
+    io::Write as _,
+    process::Output,
+    sync::{Arc, Mutex},
 };
 
 /// A server whose first tool, `click`, is in doubt only because of its `destructiveHint`.
@@ -409,6 +409,7 @@ fn a_draft_asks_nothing_about_a_settled_tool() {
 fn an_answer_in_its_first_stored_format_still_settles_its_tool() {
     let dir = copy_of("pins-1-settled");
     let json = std::fs::read(dir.path().join("pins/c3f0dcbd1009f2a5.json")).unwrap();
-    let tools = daemon::catalog::pinned_tools(&serde_json::from_slice(&json).unwrap());
+    let tools =
+        daemon_core::servers::catalog::pinned_tools(&serde_json::from_slice(&json).unwrap());
     assert!(tools[0].settled && !tools[0].not_sure, "{tools:?}");
 }

@@ -1,11 +1,7 @@
 //! A tool that calls others is recognised by its shape, and an ordinary tool is left alone.
 
-use daemon::{
-    catalog::ToolDefinition,
-    policy_form::draft::{Dialect, draft},
-};
-use serde_json::{Value, json};
-use support::{
+use daemon_config::policy_form::draft::{Dialect, draft};
+use daemon_tests_support::{
     played::played,
     setups::{
         import::Project,
@@ -13,6 +9,8 @@ use support::{
     },
     *,
 };
+use proto::tool_risk::ToolDefinition;
+use serde_json::{Value, json};
 
 /// Each is a tool's name, the arguments that its schema declares, and a call of the tool `NAME`. In
 /// a schema, `""` stands for any text, `{}` for any object, and a list for its elements.

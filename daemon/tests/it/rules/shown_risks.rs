@@ -1,8 +1,8 @@
 //! `tools`, `check` and the dashboard show the risk that the gateway enforces.
 
 use super::settled::{Browser, settle, waits};
+use daemon_tests_support::{dashboard::Tab, setups::rules::done, *};
 use serde_json::{Value, json};
-use support::{dashboard::Tab, setups::rules::done, *};
 
 #[track_caller]
 pub(super) fn assert_checked(gate: &Gate, tool: &str, arguments: &Value, expected: &str) {

@@ -1,8 +1,7 @@
 //! The Skills extension under the rules for resources, and what else a server may declare
 //! (docs/src/resources.md#skills, docs/src/protocol.md#capabilities).
 
-use serde_json::{Value, json};
-use support::{
+use daemon_tests_support::{
     Client, Gate, Token, new_token,
     piped::Piped,
     scripted::{Scripted, reply},
@@ -12,6 +11,7 @@ use support::{
         wrap::Home,
     },
 };
+use serde_json::{Value, json};
 
 const SKILLS: &str = "io.modelcontextprotocol/skills";
 const UNKNOWN: &str = "io.modelcontextprotocol/queues";

@@ -1,14 +1,14 @@
 //! What becomes of the sessions at servers when their grant or its token changes.
 
-use serde_json::json;
-use std::{sync::atomic::Ordering::Relaxed, time::Duration};
-use support::{
+use daemon_tests_support::{
     calls::{command, config, text},
     nodes::RESTARTED,
     played::{played, tools},
     setups::room::session,
     *,
 };
+use serde_json::json;
+use std::{sync::atomic::Ordering::Relaxed, time::Duration};
 
 #[test]
 fn the_sessions_of_a_grant_end_at_their_server_when_it_is_removed() {

@@ -1,18 +1,18 @@
 //! The session in which an agent lists at `/mcp` (docs/src/protocol.md#who-shares-a-connection).
 
-use rustix::process::Signal;
-use serde_json::json;
-use std::sync::{
-    Arc,
-    atomic::{AtomicUsize, Ordering::Relaxed},
-};
-use support::{
+use daemon_tests_support::{
     calls::{command, listening, names, text},
     legacy_server::{Server, empty, ordinary},
     nodes::RESTARTED,
     played::{Played, played, tools},
     setups::merged_lists::gate,
     *,
+};
+use rustix::process::Signal;
+use serde_json::json;
+use std::sync::{
+    Arc,
+    atomic::{AtomicUsize, Ordering::Relaxed},
 };
 
 const NEWEST: &str = "2025-11-25";

@@ -1,13 +1,13 @@
 //! A process that hangs or is out of date is replaced (docs/src/servers.md#replaced-processes).
 
-use serde_json::{Value, json};
-use std::{fs, time::Duration};
-use support::{
+use daemon_tests_support::{
     calls::{Open, askable, command, config, listening, process, respond, text},
     operator::reload,
     setups::room::session,
     *,
 };
+use serde_json::{Value, json};
+use std::{fs, time::Duration};
 use tempfile::TempDir;
 
 /// Serves one request at a time, and answers calls with the id of its process. The tool `block`

@@ -1,8 +1,6 @@
 //! Clients that come with an ID-JAG: the threats of docs/src/single-sign-on.md.
 
-use serde_json::{Value, json};
-use std::time::Duration;
-use support::{
+use daemon_tests_support::{
     issuer::{Issuer, now_s},
     operator::done,
     setups::{
@@ -14,6 +12,8 @@ use support::{
     },
     *,
 };
+use serde_json::{Value, json};
+use std::time::Duration;
 
 fn token(company: &Company, gate: &Gate, claims: &Value) -> String {
     Tokens::of(&present(

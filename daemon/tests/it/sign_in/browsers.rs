@@ -1,10 +1,10 @@
 //! `SignIn`, with which the dashboard and the pages for connections learn who a browser's user is.
 
-use serde_json::{Value, json};
-use support::{
+use daemon_tests_support::{
     issuer::{Issuer, Key, changed},
     setups::sign_in::{CALLBACK, Nodes, field},
 };
+use serde_json::{Value, json};
 
 #[test]
 fn an_id_token_of_another_sign_in_client_issuer_or_key_names_nobody() {

@@ -1,9 +1,7 @@
 //! One record of each person serves clients, `/connect` and the dashboard (docs/src/own-tokens.md).
 
 use super::serve;
-use serde_json::{Value, json};
-use std::time::Duration;
-use support::{
+use daemon_tests_support::{
     operator::done,
     setups::{
         company::{Company, person},
@@ -13,12 +11,14 @@ use support::{
     },
     *,
 };
+use serde_json::{Value, json};
+use std::time::Duration;
 
 #[test]
 fn a_person_in_a_thousand_groups_signs_in_and_a_later_restriction_finds_each_of_them() {
     let mut company = Company::default();
     let groups: Vec<_> = (0..1_000)
-        .map(|n| daemon::identity::person_key("group", &n.to_string()))
+        .map(|n| daemon_core::auth::identity::person_key("group", &n.to_string()))
         .collect();
     company.grants[0]["who"] = json!({ "groups": groups[700] });
     let (gate, _) = serve(&company);

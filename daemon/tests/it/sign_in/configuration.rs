@@ -1,6 +1,6 @@
 //! What `tollgate check` says about `auth` and `who`.
 
-use daemon::config::{load_text, print_config};
+use daemon_config::{load_text, print_config};
 
 const ISSUER: &str = "auth: { issuer: https://login.example.com }\n";
 const TWO: &str = "auth: [{ issuer: https://a.example.com }, { issuer: https://b.example.com }]\n";

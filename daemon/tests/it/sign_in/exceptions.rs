@@ -1,10 +1,7 @@
 //! Grants with `extends` (docs/src/exceptions.md).
 
 use super::explain;
-use proto::admin::people::GetPerson;
-use serde_json::{Value, json};
-use std::fs;
-use support::{
+use daemon_tests_support::{
     dashboard::Tab,
     issuer::{Issuer, changed},
     operator::Operator,
@@ -17,6 +14,9 @@ use support::{
     },
     *,
 };
+use proto::admin::people::GetPerson;
+use serde_json::{Value, json};
+use std::fs;
 
 /// It costs 1, and the restriction allows it. `echo` is free, and the restriction denies it.
 const PRICED: &str = "list_customers";
@@ -42,7 +42,7 @@ fn launch(keys: &Value) -> Value {
     changed(plain, keys)
 }
 
-fn priced_config(server: &test_server::Running, issuer: &Issuer, grants: &Value) -> String {
+fn priced_config(server: &loadtest_server::Running, issuer: &Issuer, grants: &Value) -> String {
     let url = format!(r#""url":"{}""#, server.url());
     let priced = format!(r#"{url},"prices":{{"{PRICED}":1}}"#);
     config(server, &issuer.auth(), grants).replace(&url, &priced)
@@ -52,7 +52,7 @@ struct Company {
     gate: Gate,
     operator: Operator,
     issuer: Issuer,
-    server: test_server::Running,
+    server: loadtest_server::Running,
 }
 
 impl Company {

@@ -1,8 +1,6 @@
 //! One sign-in reaches servers by token exchange and by ID-JAG (docs/src/single-sign-on.md).
 
-use serde_json::json;
-use std::time::Duration;
-use support::{
+use daemon_tests_support::{
     operator::done,
     setups::{
         company::person,
@@ -13,6 +11,8 @@ use support::{
     },
     *,
 };
+use serde_json::json;
+use std::time::Duration;
 
 fn signed_in(federation: &Federation) -> (Gate, App, Tokens) {
     let gate = start(&federation.config());

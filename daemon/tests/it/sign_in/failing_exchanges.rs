@@ -7,9 +7,7 @@ use super::{
     site::{Agent, Site},
 };
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use serde_json::{Value, json};
-use std::time::Duration;
-use support::{
+use daemon_tests_support::{
     Simulation,
     issuer::now_s,
     pause,
@@ -19,7 +17,9 @@ use support::{
         stored::assert_has,
     },
 };
-use test_server::Rng;
+use loadtest_server::Rng;
+use serde_json::{Value, json};
+use std::time::Duration;
 
 /// A node remembers a failure for a moment, and refreshes after a refusal twice a minute at most.
 const AFTER_OUTAGE_S: u64 = 3;

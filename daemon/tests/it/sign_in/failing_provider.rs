@@ -4,8 +4,7 @@
 //! The seed chooses who comes and the order of the trials. `TOLLGATE_SIGN_IN_SEED` selects another.
 
 use super::serve;
-use serde_json::{Value, json};
-use support::{
+use daemon_tests_support::{
     Gate, eventually,
     setups::{
         company::{Company, person},
@@ -13,6 +12,7 @@ use support::{
         sign_in::{echo, field},
     },
 };
+use serde_json::{Value, json};
 
 /// A status, a body, and whether that refuses the person's token for good.
 pub(super) const FAILURES: [(&str, &str, bool); 14] = [
@@ -61,7 +61,7 @@ fn can_call(gate: &Gate, tokens: &Tokens) -> bool {
 #[test]
 fn no_failure_of_the_provider_gives_more_access_and_no_lasting_refusal_passes_for_an_outage() {
     let seed = seed();
-    let mut random = test_server::Rng::new(seed);
+    let mut random = loadtest_server::Rng::new(seed);
     let company = Company::default();
     let (gate, _) = serve(&company);
     // A dashboard takes ten failures a minute from one address.
@@ -183,7 +183,7 @@ fn signed_userinfo_is_read_if_it_is_the_providers_and_for_this_client() {
         company.issuer.token(contractor.clone()),
     );
     assert!(!can_call(&gate, &app.sign_in(&company.issuer, &id_token)));
-    let forger = support::issuer::Key::new("ES256", "k1");
+    let forger = daemon_tests_support::issuer::Key::new("ES256", "k1");
     let forged = forger.sign(&Value::Null, &company.issuer.claims(&person("carl", &[])));
     let of_other_client = company
         .issuer

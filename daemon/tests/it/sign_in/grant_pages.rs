@@ -1,8 +1,6 @@
 //! The pages of a grant for people show its own people and their counters, by name.
 
-use rustix::process::Signal;
-use serde_json::{Value, json};
-use support::{
+use daemon_tests_support::{
     dashboard::Tab,
     issuer::Issuer,
     operator::Operator,
@@ -12,6 +10,8 @@ use support::{
     },
     *,
 };
+use rustix::process::Signal;
+use serde_json::{Value, json};
 
 /// Each grant has one of the priced servers `s` and `t`, under a limit that counts by caller.
 fn company(url: &str, issuer: &Issuer, grants: &Value) -> Gate {

@@ -1,8 +1,7 @@
 //! From claims to a grant: order, limits, sessions, streams and revocation.
 
 use super::explain;
-use serde_json::json;
-use support::{
+use daemon_tests_support::{
     calls::{Open, askable, command, text},
     issuer::{Issuer, changed, now_s},
     nodes::{at, four_patient},
@@ -10,7 +9,8 @@ use support::{
     setups::sign_in::{allowed, client, config, echo, has_keys, origin, staff, start},
     *,
 };
-use test_server::Running;
+use loadtest_server::Running;
+use serde_json::json;
 
 /// The servers `s` and `t` are commands, which live on one node.
 fn with_commands(server: &Running, config: &str) -> String {

@@ -1,13 +1,13 @@
 //! Identity providers that depart from the specifications.
 
 use super::explain;
-use serde_json::json;
-use support::{
+use daemon_tests_support::{
     Simulation, eventually,
     issuer::{Issuer, changed},
     setups::sign_in::{config, echo, field, get, origin, staff, start},
     upstream,
 };
+use serde_json::json;
 
 #[test]
 fn the_lent_client_asks_for_a_refresh_token_in_its_providers_way() {

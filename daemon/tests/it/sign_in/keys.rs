@@ -1,14 +1,14 @@
 //! The issuer's keys: rotation, outages, and answers that are no key set.
 
-use rustix::process::Signal;
-use serde_json::{Value, json};
-use std::time::Duration;
-use support::{
+use daemon_tests_support::{
     issuer::{Fault, Issuer, Key, changed, now_s},
     operator::done,
     setups::sign_in::{config, echo, staff, start},
     *,
 };
+use rustix::process::Signal;
+use serde_json::{Value, json};
+use std::time::Duration;
 
 #[test]
 fn a_new_key_is_fetched_for_its_first_token_and_a_withdrawn_one_ends_its_tokens() {

@@ -26,8 +26,7 @@ mod stops;
 mod tokens;
 mod who_can;
 
-use std::{io::Write, net::SocketAddr, process::Stdio};
-use support::{
+use daemon_tests_support::{
     Gate, eventually, program,
     setups::{
         company::{Company, admin_section},
@@ -35,6 +34,7 @@ use support::{
     },
     told, tollgate_binary,
 };
+use std::{io::Write, net::SocketAddr, process::Stdio};
 
 /// The company's gateway, and the address of its dashboard.
 fn serve(company: &Company) -> (Gate, SocketAddr) {

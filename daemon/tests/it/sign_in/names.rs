@@ -1,8 +1,6 @@
 //! People's names, which are strangers' text, and the stop of a person.
 
-use rustix::process::Signal;
-use serde_json::{Value, json};
-use support::{
+use daemon_tests_support::{
     dashboard::Tab,
     issuer::{Issuer, changed},
     operator::Operator,
@@ -13,6 +11,8 @@ use support::{
     },
     *,
 };
+use rustix::process::Signal;
+use serde_json::{Value, json};
 
 fn ana() -> Value {
     json!({ "sub": "00u1", "name": "Ana Silva", "email": "ana@example.com" })

@@ -1,8 +1,7 @@
 //! People whom several grants match, or may match.
 
 use super::explain;
-use serde_json::{Value, json};
-use support::{
+use daemon_tests_support::{
     issuer::Issuer,
     setups::{
         import::assert_says,
@@ -10,6 +9,7 @@ use support::{
     },
     *,
 };
+use serde_json::{Value, json};
 
 fn grant(id: &str, who: Value, servers: Value) -> Value {
     json!({ "id": id, "who": who, "servers": servers })

@@ -1,9 +1,6 @@
 //! The gateway as the authorization server: one test for each threat of docs/src/own-tokens.md.
 
-use rustix::process::Signal;
-use serde_json::{Value, json};
-use std::time::Duration;
-use support::{
+use daemon_tests_support::{
     dashboard::{between, encoded, request},
     issuer::{Fault, Issuer, changed},
     operator::done,
@@ -14,8 +11,11 @@ use support::{
     },
     *,
 };
+use loadtest_server::Running;
+use rustix::process::Signal;
+use serde_json::{Value, json};
+use std::time::Duration;
 use tempfile::TempDir;
-use test_server::Running;
 
 struct Office {
     gate: Gate,
@@ -543,7 +543,7 @@ fn check_refuses_what_cannot_work_with_own_tokens() {
         (json!({}), cluster, "auth.vault_key"),
     ] {
         let text = format!("auth: {}\n{more}\n", changed(usual.clone(), &changes));
-        let problems = daemon::config::load_text(&text, "/".as_ref(), 1)
+        let problems = daemon_config::load_text(&text, "/".as_ref(), 1)
             .err()
             .unwrap();
         assert_has(format!("{problems:?}"), &[expected]);

@@ -3,18 +3,18 @@
 //! Unlike [`Issuer`], which answers what a test tells it to, this mock keeps the books of a
 //! provider: its codes work once, its tokens expire, and its refresh tokens rotate.
 
-use serde_json::{Value, json};
-use std::{
-    collections::HashMap,
-    sync::{Arc, Mutex, MutexGuard},
-};
-use support::{
+use daemon_tests_support::{
     issuer::{Issuer, Key, changed, encoded, now_s},
     scripted::{Scripted, reply},
     setups::{
         own_tokens::URL,
         single_sign_on::{EXCHANGE, ID_JAG, JWT_BEARER},
     },
+};
+use serde_json::{Value, json};
+use std::{
+    collections::HashMap,
+    sync::{Arc, Mutex, MutexGuard},
 };
 use url::Url;
 
@@ -104,7 +104,7 @@ impl Books {
         let expires_s = now_s() + life_s;
         let usual = json!({
             "iss": self.url, "sub": "ana", "oid": "ana", "uid": "ana", "iat": now_s(), "exp": expires_s,
-            "jti": encoded(daemon::clock::random::<8>()), "groups": ["support"], "roles": ["Support"],
+            "jti": encoded(daemon_base::clock::random::<8>()), "groups": ["support"], "roles": ["Support"],
         });
         let issued = Issued {
             audiences: claims["aud"].clone(),
@@ -119,7 +119,7 @@ impl Books {
     }
 
     fn keep(&mut self, authorization: Authorization) -> String {
-        let secret = encoded(daemon::clock::random::<12>());
+        let secret = encoded(daemon_base::clock::random::<12>());
         self.unspent.insert(secret.clone(), authorization);
         secret
     }
@@ -372,7 +372,7 @@ impl Provider {
                 Some("server/discover") => {
                     json!({ "supportedVersions": ["2026-07-28"], "capabilities": { "tools": {} } })
                 }
-                Some("tools/list") => support::played::tools(["echo"]),
+                Some("tools/list") => daemon_tests_support::played::tools(["echo"]),
                 _ => json!({ "content": [{ "type": "text", "text": format!("{name} has run") }] }),
             };
             let response = json!({ "jsonrpc": "2.0", "id": message["id"], "result": result });

@@ -1,8 +1,7 @@
 //! Programs that sign in by client credentials: the threats of docs/src/single-sign-on.md.
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use serde_json::{Value, json};
-use support::{
+use daemon_tests_support::{
     dashboard::request,
     issuer::{Issuer, changed},
     setups::{
@@ -13,6 +12,7 @@ use support::{
     },
     *,
 };
+use serde_json::{Value, json};
 
 fn basic(pair: &str) -> String {
     format!("Basic {}", STANDARD.encode(pair))

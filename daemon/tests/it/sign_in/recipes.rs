@@ -5,9 +5,7 @@ use super::{
     products::{Product, Provider, SERVERS, SIGN_IN_TOKEN_S},
     site::Site,
 };
-use serde_json::{Value, json};
-use std::time::Duration;
-use support::{
+use daemon_tests_support::{
     Simulation,
     dashboard::request,
     issuer::changed,
@@ -18,6 +16,8 @@ use support::{
     },
     upstream,
 };
+use serde_json::{Value, json};
+use std::time::Duration;
 
 const PROVIDERS: &str = include_str!("../../../../docs/src/providers.md");
 const SINGLE_SIGN_ON: &str = include_str!("../../../../docs/src/single-sign-on.md");

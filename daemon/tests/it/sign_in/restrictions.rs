@@ -1,8 +1,7 @@
 //! Grants with `restricts` (docs/src/restrictions.md).
 
 use super::explain;
-use serde_json::{Value, json};
-use support::{
+use daemon_tests_support::{
     approver::Approver,
     dashboard::Tab,
     issuer::{Issuer, changed},
@@ -13,6 +12,7 @@ use support::{
     },
     *,
 };
+use serde_json::{Value, json};
 
 fn staff(policy: &str) -> Value {
     json!({ "id": "staff", "who": "everyone", "servers": { "s": policy, "t": policy } })
@@ -262,7 +262,7 @@ fn check_refuses_a_restriction_that_could_end_or_allow() {
         let watching =
             r#"policies: {"watching":{"inline":{"version":"1","default":"deny","mode":"shadow"}},"#;
         let text = text.replace("policies: {", watching);
-        let problems = daemon::config::load_text(&text, "/".as_ref(), 1)
+        let problems = daemon_config::load_text(&text, "/".as_ref(), 1)
             .err()
             .unwrap();
         assert_has(format!("{problems:?}"), &[expected]);

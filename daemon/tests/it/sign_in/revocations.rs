@@ -1,12 +1,12 @@
 //! A revocation of people takes effect, or says that it does not (docs/src/identity.md#revoking-a-person).
 
-use serde_json::json;
-use support::{
+use daemon_tests_support::{
     issuer::Issuer,
     operator::{done, reload},
     setups::sign_in::{config, echo, staff, start},
     *,
 };
+use serde_json::json;
 
 #[test]
 fn a_revocation_with_a_slip_revokes_or_does_not_load() {
@@ -124,15 +124,16 @@ fn an_address_that_is_not_verified_identifies_nobody() {
 fn a_stream_ends_when_the_issuer_calls_its_opaque_token_inactive() {
     let _simulation = Simulation::start();
     let (server, issuer) = (upstream(), Issuer::start());
-    let auth = support::issuer::changed(
+    let auth = daemon_tests_support::issuer::changed(
         issuer.auth(),
         &json!({ "introspect": true, "client_id": "gate", "client_secret": "s" }),
     );
     let gate = start(&config(&server, &auth, &staff("open")));
     issuer.change(|state| state.answer = issuer.claims(&json!({ "active": true })));
     let streams = ["/mcp/s", "/mcp"].map(|path| {
-        let client =
-            support::calls::askable(support::setups::sign_in::client(&gate, path, "opaque"));
+        let client = daemon_tests_support::calls::askable(
+            daemon_tests_support::setups::sign_in::client(&gate, path, "opaque"),
+        );
         let mut stream = Connection::to(gate.address);
         std::io::Write::write_all(&mut stream, &client.bytes("GET", &[], b"")).unwrap();
         let mut stream = std::io::BufReader::new(stream);

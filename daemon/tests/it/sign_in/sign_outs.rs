@@ -1,8 +1,7 @@
 //! The ways in which a sign-in ends on one node (docs/src/leaving.md).
 
 use super::serve;
-use serde_json::{Value, json};
-use support::{
+use daemon_tests_support::{
     dashboard::{between, encoded, request},
     operator::done,
     setups::{
@@ -13,6 +12,7 @@ use support::{
     },
     *,
 };
+use serde_json::{Value, json};
 
 fn ids(gate: &Gate, person: &str) -> Vec<String> {
     let found: Value =
@@ -162,7 +162,7 @@ fn a_stop_of_a_person_names_their_issuer() {
         )),
         &["ambiguous"],
     );
-    let key = daemon::identity::person_key(&issuers[1].url, "alice");
+    let key = daemon_core::auth::identity::person_key(&issuers[1].url, "alice");
     done(&gate, &["stop", "person", &key, "--reason", "Lost"]);
     assert_eq!(is_stopped(), [false, true]);
     done(&gate, &["resume", "person", &key]);

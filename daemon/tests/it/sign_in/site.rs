@@ -2,8 +2,7 @@
 //! the official SDKs.
 
 use super::products::{Product, Provider, SERVERS, Server};
-use serde_json::{Value, json};
-use support::{
+use daemon_tests_support::{
     Gate, Reply, ask,
     issuer::{Issuer, changed},
     setups::{
@@ -13,6 +12,7 @@ use support::{
     },
     told,
 };
+use serde_json::{Value, json};
 use tempfile::TempDir;
 
 /// More visits at the provider than these in one sign-in would be a loop.

@@ -1,12 +1,12 @@
 //! Stops of grants that are for people.
 
-use serde_json::json;
-use support::{
+use daemon_tests_support::{
     issuer::Issuer,
     operator::done,
     setups::sign_in::{client, config, start},
     upstream,
 };
+use serde_json::json;
 
 #[test]
 fn a_stopped_grant_covers_all_its_people_and_leaves_them_their_other_grants() {
@@ -33,7 +33,7 @@ fn a_stopped_grant_covers_all_its_people_and_leaves_them_their_other_grants() {
 
     let copy = format!(
         "staff/{}",
-        daemon::identity::person_key(&issuer.url, "alice")
+        daemon_core::auth::identity::person_key(&issuer.url, "alice")
     );
     done(&gate, &["stop", "grant", &copy, "--reason", "Drill"]);
     assert_eq!(stopped("/mcp/s", "echo"), [true, false]);

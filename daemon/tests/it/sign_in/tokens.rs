@@ -1,15 +1,15 @@
 //! Which tokens are accepted, and what the others are told.
 
 use super::explain;
-use proto::identity::{Claims, Fit, Who};
-use serde_json::{Value, json};
-use std::io::Write;
-use support::{
+use daemon_tests_support::{
     issuer::{Issuer, Key, changed, now_s},
     operator::done,
     setups::sign_in::{self, client, config, echo, get, json_of, origin, request, staff, start},
     *,
 };
+use proto::identity::{Claims, Fit, Who};
+use serde_json::{Value, json};
+use std::io::Write;
 
 fn cases(yaml: &str) -> Vec<Value> {
     proto::doc::from_node(&proto::doc::parse(yaml).unwrap()).unwrap()
@@ -385,10 +385,15 @@ fn one_issuer_cannot_speak_for_another_with_the_same_kid() {
 fn a_token_counts_only_in_one_authorization_header_and_reaches_neither_log_nor_server() {
     let seen = std::sync::Arc::new(std::sync::Mutex::new(String::new()));
     let heads = seen.clone();
-    let server = support::scripted::Scripted::start(move |head, message, stream| {
+    let server = daemon_tests_support::scripted::Scripted::start(move |head, message, stream| {
         heads.lock().unwrap().push_str(head);
         let answer = json!({ "jsonrpc": "2.0", "id": message["id"], "result": { "content": [] } });
-        support::scripted::reply(stream, "200 OK", "application/json", answer.to_string());
+        daemon_tests_support::scripted::reply(
+            stream,
+            "200 OK",
+            "application/json",
+            answer.to_string(),
+        );
     });
     let (issuer, unused) = (Issuer::start(), upstream());
     let config = config(&unused, &issuer.auth(), &staff("open"));

@@ -1,8 +1,6 @@
 //! `tollgate auth who-can` and the page Access (docs/src/access.md).
 
-use serde_json::{Map, Value, json};
-use std::collections::{BTreeMap, BTreeSet};
-use support::{
+use daemon_tests_support::{
     dashboard::Tab,
     issuer::Issuer,
     operator::Operator,
@@ -12,6 +10,8 @@ use support::{
     },
     *,
 };
+use serde_json::{Map, Value, json};
+use std::collections::{BTreeMap, BTreeSet};
 
 const SEEDS: u64 = 10;
 const PEOPLE: usize = 8;
@@ -29,7 +29,7 @@ struct Dice(u64);
 
 impl Dice {
     fn below(&mut self, end: usize) -> usize {
-        (proto::rng::next(&mut self.0) % end as u64) as usize
+        (proto_ledger::rng::next(&mut self.0) % end as u64) as usize
     }
 
     fn pick<'a>(&mut self, all: &[&'a str]) -> &'a str {

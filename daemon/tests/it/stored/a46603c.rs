@@ -3,16 +3,7 @@
 //! `ledger` and `hook` open the rest.
 
 use super::hook::laptop_of;
-use serde_json::{Value, json};
-use std::{
-    fs,
-    io::{BufRead, BufReader},
-    net::TcpListener,
-    os::unix::fs::PermissionsExt,
-    path::PathBuf,
-    sync::mpsc,
-};
-use support::{
+use daemon_tests_support::{
     operator::Operator,
     piped::Piped,
     scripted::{Scripted, reply},
@@ -27,6 +18,15 @@ use support::{
         webhooks::Receiver,
     },
     *,
+};
+use serde_json::{Value, json};
+use std::{
+    fs,
+    io::{BufRead, BufReader},
+    net::TcpListener,
+    os::unix::fs::PermissionsExt,
+    path::PathBuf,
+    sync::mpsc,
 };
 
 /// The note of a sent warning is bound to its webhook's URL, so that port is a fixed one.

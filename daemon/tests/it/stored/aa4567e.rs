@@ -1,9 +1,7 @@
 //! What aa4567e was the first release to store: rolling limits, ranks, the revocations of files and
 //! last tokens. The tests in `releases`, `gateway`, `ledger` and `hook` open the rest.
 
-use serde_json::json;
-use std::fs;
-use support::{
+use daemon_tests_support::{
     operator::done,
     setups::{
         releases::AA4567E,
@@ -12,7 +10,9 @@ use support::{
     },
     *,
 };
-use test_server::{Eras, Options, Upstream};
+use loadtest_server::{Eras, Options, Upstream};
+use serde_json::json;
+use std::fs;
 
 /// The record of a last token is bound to its server's URL, so its port is a fixed one.
 const STATEFUL_SERVER: &str = "127.0.0.1:17443";

@@ -2,9 +2,7 @@
 //! provider's tokens, usage in backups, and entries of policies that add up.
 
 use super::hook::laptop_with;
-use serde_json::json;
-use std::fs;
-use support::{
+use daemon_tests_support::{
     operator::Operator,
     setups::{
         hooks::{CLAUDE_SETTINGS, Verdict},
@@ -14,6 +12,8 @@ use support::{
     },
     *,
 };
+use serde_json::json;
+use std::fs;
 
 const PEOPLE: &str = "people-bc6481a";
 

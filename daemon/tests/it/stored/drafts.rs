@@ -1,7 +1,7 @@
 //! The drafts of an earlier release decide as they did under it.
 
+use daemon_tests_support::{program, tollgate_binary};
 use std::{fs, path::Path};
-use support::{program, tollgate_binary};
 
 #[test]
 fn the_drafts_of_0_4_0_keep_their_decisions() {

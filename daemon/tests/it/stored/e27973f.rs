@@ -1,15 +1,15 @@
 //! The credentials and the state of `wrap` that e27973f stored, each used as its owner would use it.
 
+use daemon_tests_support::{
+    setups::stored::{Fixture, OPENED_MS, copy_of},
+    *,
+};
 use serde_json::json;
 use std::{
     fs,
     io::{BufRead, BufReader, Write},
     net::TcpListener,
     sync::mpsc::{Receiver, channel},
-};
-use support::{
-    setups::stored::{Fixture, OPENED_MS, copy_of},
-    *,
 };
 
 /// Credentials are bound to their server's URL, so its port is a fixed one.
@@ -82,14 +82,14 @@ fn sealed_credentials_and_the_tokens_of_login_reach_their_server() {
 #[cfg(target_os = "linux")]
 #[test]
 fn wrap_honours_the_stored_answers_and_goes_on_counting() {
+    use daemon_tests_support::piped::{Piped, denial};
     use serde_json::Value;
-    use support::piped::{Piped, denial};
 
     let dir = copy_of("wrap-e27973f");
     let state = dir.path().join("state");
     let policy = "/tmp/tollgate-wrap-e27973f.yaml";
     let text = fs::read(dir.path().join("policy.yaml")).unwrap();
-    support::setups::stored::place_policy(policy, &text);
+    daemon_tests_support::setups::stored::place_policy(policy, &text);
     let tollgate = |arguments: &[&str]| {
         let mut command = program(tollgate_binary());
         command

@@ -1,15 +1,15 @@
 //! What e75d3df was the first release to store: changes of imported grants, postures, recorded
 //! arguments and the names of accounts. The tests in `releases` and `protect` open the rest.
 
-use serde_json::json;
-use std::{fs, net::TcpStream, path::Path};
-use support::{
+use daemon_tests_support::{
     setups::{
         releases::E75D3DF,
         stored::{Home, assert_has},
     },
     *,
 };
+use serde_json::json;
+use std::{fs, net::TcpStream, path::Path};
 
 /// The configuration that `import` wrote, for a copy of its folder with this data directory.
 fn imported_config(home: &Home, data_dir: &str) -> String {
@@ -110,7 +110,7 @@ fn a_grant_in_both_places_needs_its_entry_until_a_command_moves_it() {
     eventually("the gateway applies the newest rules", || {
         let status = ask(&gate, &["cluster", "status", "--json"]);
         let status: serde_json::Value = serde_json::from_slice(&status.stdout).unwrap_or_default();
-        status["led"]["rules_version"] == proto::command::RULES_VERSION
+        status["led"]["rules_version"] == proto_ledger::command::RULES_VERSION
     });
     assert_has(told(&set()), &["has moved"]);
     assert!(!fs::read_to_string(&path).unwrap().contains("id: rotated"));

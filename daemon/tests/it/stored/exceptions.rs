@@ -1,11 +1,11 @@
 //! The first format of a stored exception.
 
-use proto::admin::GetGrant;
-use std::fs;
-use support::{
+use daemon_tests_support::{
     setups::stored::{OPENED_MS, config, copy_of},
     *,
 };
+use proto::admin::GetGrant;
+use std::fs;
 
 #[test]
 fn a_stored_exception_opens_whole() {

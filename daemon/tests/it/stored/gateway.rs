@@ -1,11 +1,11 @@
 //! The gateway on each fixture, with libfaketime setting its clock into the fixture's windows.
 
-use serde_json::{Value, json};
-use std::{fs, mem::discriminant};
-use support::{
+use daemon_tests_support::{
     setups::stored::{FIXTURES, Fixture, OPENED_MS, config},
     *,
 };
+use serde_json::{Value, json};
+use std::{fs, mem::discriminant};
 
 /// Fields of an audit line that differ between two equal calls.
 const VARYING: &[&str] = &[
@@ -173,8 +173,8 @@ fn the_approvals_of_wrap_are_read_with_their_answers() {
 #[test]
 fn the_approvals_of_wrap_are_read_with_their_details() {
     let directory = format!("{FIXTURES}/approvals-2");
-    let store = daemon::approvals::ApprovalStore::in_directory(directory.into());
-    let closed = proto::approval::Query::List {
+    let store = daemon_core::rules::approvals::ApprovalStore::in_directory(directory.into());
+    let closed = proto_ledger::approval::Query::List {
         open: false,
         skip: 0,
         most: 9,

@@ -1,14 +1,14 @@
 //! The files of `protect --hooks`, as the releases since aa4567e wrote them.
 
-use serde_json::json;
-use std::{fs, path::Path};
-use support::setups::{
+use daemon_tests_support::setups::{
     hooks::{CLAUDE_SETTINGS, Verdict},
     protect::{Laptop, SHOP, demo_entry},
     releases::{A46603C, AA4567E, Release},
     rules::code,
     stored::{Home, assert_has},
 };
+use serde_json::json;
+use std::{fs, path::Path};
 
 /// A machine with the files that `protect` of this release has written.
 pub fn laptop_of(release: &Release) -> Laptop {
@@ -34,7 +34,7 @@ fn move_in(laptop: &Laptop, fixture: &Home, below: &Path) {
         // The copies of clients' files are named after their paths.
         for file in [CLAUDE_SETTINGS, SHOP, "home/.cursor/mcp.json"] {
             let paths = [file.replace("home", "/home/ana"), laptop.path(file)];
-            let [old, new] = paths.map(|path| daemon::hash::fingerprint(&path));
+            let [old, new] = paths.map(|path| daemon_base::hash::fingerprint(&path));
             name = name.replace(&old, &new);
         }
         let Ok(text) = fs::read_to_string(item.path()) else {

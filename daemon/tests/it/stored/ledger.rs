@@ -2,11 +2,16 @@
 
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use cluster::{codec, handle::Settings, identity, log::Log, node, snapshot_file, wire::Counters};
-use daemon::{
-    seal::Sealer,
-    sessions::{Holder, Session},
+use daemon_base::seal::Sealer;
+use daemon_core::servers::sessions::{Holder, Session};
+use daemon_tests_support::{
+    PATIENCE,
+    setups::{
+        releases::AA4567E,
+        stored::{BUDGET, CALLS, FIXTURES, Fixture, OPENED_MS, WRITTEN_MS},
+    },
 };
-use proto::{
+use proto_ledger::{
     command::{Command, RULES_VERSION},
     control::{Control, Kind},
     limit::{HashKey, ledger::Bounds},
@@ -14,11 +19,6 @@ use proto::{
 };
 use serde_json::Value;
 use std::{fs, sync::Arc};
-use support::{
-    PATIENCE,
-    setups::releases::AA4567E,
-    setups::stored::{BUDGET, CALLS, FIXTURES, Fixture, OPENED_MS, WRITTEN_MS},
-};
 
 fn has_every_document(control: &Control, fixture: &Fixture) {
     let kinds = [Kind::Server, Kind::Policy, Kind::Grant];
@@ -61,7 +61,7 @@ fn has_every_document(control: &Control, fixture: &Fixture) {
         let grant: Value = body(Kind::Grant, name).parse().unwrap();
         assert_eq!(grant["servers"]["s"], policy, "{grant}");
         assert_eq!(grant["revoked"] == true, name == "revoked", "{grant}");
-        let hash = daemon::hash::sha256(fixture.token(name).text.as_bytes());
+        let hash = daemon_base::hash::sha256(fixture.token(name).text.as_bytes());
         let hash: String = hash.iter().map(|byte| format!("{byte:02x}")).collect();
         assert!(grant.to_string().contains(&hash), "{grant}");
     }
@@ -75,9 +75,9 @@ fn every_data_directory_and_backup_has_its_documents_and_counters() {
             loaded.unwrap_or_else(|error| panic!("the backup does not open: {error}"));
         has_every_document(backup.control(), fixture);
 
-        let (dir, began) = (fixture.data_dir(), daemon::clock::now());
+        let (dir, began) = (fixture.data_dir(), daemon_base::clock::now());
         let clock = move || {
-            let now = daemon::clock::now();
+            let now = daemon_base::clock::now();
             let unix_ms = OPENED_MS + (now.boot_ns - began.boot_ns) / 1_000_000;
             Now { unix_ms, ..now }
         };

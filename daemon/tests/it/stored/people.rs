@@ -1,7 +1,6 @@
 //! Version 1 of names, sign-ins, access tokens, the notes of budgets, and the totals of usage.
 
-use serde_json::{Value, json};
-use support::{
+use daemon_tests_support::{
     operator::Operator,
     setups::{
         own_tokens::App,
@@ -10,6 +9,7 @@ use support::{
     },
     *,
 };
+use serde_json::{Value, json};
 
 #[test]
 fn a_token_a_name_and_a_days_totals_open_and_a_restore_ends_the_sign_in() {

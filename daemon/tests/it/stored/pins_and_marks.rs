@@ -1,12 +1,12 @@
 //! The first format of pins, marks and the key of placeholders, in a cluster and in the files of `wrap`.
 
-use serde_json::json;
-use std::fs;
-use support::{
+use daemon_tests_support::{
     piped::Piped,
     setups::stored::{OPENED_MS, config, copy_of},
     *,
 };
+use serde_json::json;
+use std::fs;
 
 #[test]
 fn pins_marks_and_the_key_of_placeholders_open_whole() {

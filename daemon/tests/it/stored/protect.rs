@@ -1,12 +1,12 @@
 //! The files of `tollgate protect`, in each version and as e75d3df and 3dc3db6 wrote them.
 
-use serde_json::json;
-use std::fs;
-use support::setups::{
+use daemon_tests_support::setups::{
     protect::{BASELINE, Laptop, SHOP},
     rules::code,
     stored::{Home, assert_has},
 };
+use serde_json::json;
+use std::fs;
 
 const FIXTURES: [&str; 2] = ["protect-1", "protect-e75d3df"];
 
@@ -19,7 +19,7 @@ fn laptop_with(fixture: &str) -> (Laptop, String) {
     }
     // The copy of a client's file is named after that file's path.
     let copy = |file: &str| {
-        let name = daemon::hash::fingerprint(file);
+        let name = daemon_base::hash::fingerprint(file);
         format!("home/.local/state/tollgate/protect/{name}.original-1")
     };
     let original = laptop.read(&copy("/home/ana/shop/.mcp.json"));
@@ -188,7 +188,7 @@ fn the_policies_by_name_and_the_users_exception_apply() {
 #[cfg(target_os = "linux")]
 #[test]
 fn each_kind_of_exception_of_a_project_applies() {
-    use support::setups::stored::place_policy;
+    use daemon_tests_support::setups::stored::place_policy;
     let desk = "/tmp/tollgate-desk-3dc3db6";
     let entries = Home::of("protect-3dc3db6").text("desk/.mcp.json");
     fs::create_dir_all(format!("{desk}/.git")).unwrap();

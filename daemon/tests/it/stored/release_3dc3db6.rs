@@ -2,6 +2,14 @@
 //! calls, the settings of sessions, and the link from an import's backup to its configuration. The
 //! tests in `releases` and `protect` open the rest.
 
+use daemon_tests_support::{
+    scripted::{http, read_message},
+    setups::{
+        releases::RELEASE_3DC3DB6,
+        stored::{Home, assert_has},
+    },
+    *,
+};
 use serde_json::{Value, json};
 use std::{
     fs,
@@ -10,14 +18,6 @@ use std::{
     os::unix::fs::symlink,
     path::Path,
     sync::{Arc, Mutex},
-};
-use support::{
-    scripted::{http, read_message},
-    setups::{
-        releases::RELEASE_3DC3DB6,
-        stored::{Home, assert_has},
-    },
-    *,
 };
 
 /// A stored call is cancelled only at the URL at which it began, so its port is a fixed one.

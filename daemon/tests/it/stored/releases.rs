@@ -1,6 +1,14 @@
 //! What the releases since f283558 stored, each thing used as its owner would use it. The tests in
 //! `gateway` and `ledger` open their `rules-*` folders.
 
+use daemon_tests_support::{
+    piped::{Piped, denial},
+    setups::{
+        releases::Release,
+        stored::{Home, assert_has, token},
+    },
+    *,
+};
 use serde_json::{Value, json};
 use std::{
     collections::HashMap,
@@ -8,14 +16,6 @@ use std::{
     io::{self, BufRead, BufReader, Read, Write},
     net::{TcpListener, TcpStream},
     os::unix::fs::{PermissionsExt, symlink},
-};
-use support::{
-    piped::{Piped, denial},
-    setups::{
-        releases::Release,
-        stored::{Home, assert_has, token},
-    },
-    *,
 };
 
 /// Credentials are bound to their server's URL, so its port is a fixed one.
@@ -264,7 +264,10 @@ fn wrap_honours_the_stored_answers_and_goes_on_counting() {
     Release::each(|release| {
         let home = release.home("wrap");
         let policy = &format!("/tmp/tollgate-wrap-{}.yaml", release.commit);
-        support::setups::stored::place_policy(policy, home.text("policy.yaml").as_bytes());
+        daemon_tests_support::setups::stored::place_policy(
+            policy,
+            home.text("policy.yaml").as_bytes(),
+        );
         let mut command = program(tollgate_binary());
         command
             .env_clear()
@@ -326,7 +329,7 @@ fn an_import_is_served_and_undone() {
         // Nothing records the gateway of these imports, so it is found among those that run.
         let mut undo = home.command("import project/.mcp.json --undo");
         let undone = undo.env("XDG_RUNTIME_DIR", gate.dir.path()).output();
-        let said = support::told(&undone.unwrap());
+        let said = daemon_tests_support::told(&undone.unwrap());
         assert_has(said, &["restored: ", "notes: revoked"]);
         assert_eq!(home.text("project/.mcp.json"), home.text(backup));
         let restored = home.path("project/.mcp.json").metadata().unwrap();

@@ -1,14 +1,14 @@
 //! Pipelined messages reach the server in the order of their lines.
 
-use serde_json::{Value, json};
-use std::{fs, io::BufReader, net::TcpListener, time::Duration};
-use support::{
+use daemon_tests_support::{
     legacy_server::{Server, ordinary},
     piped::Piped,
     scripted::read_message,
     setups::wrap::{Home, demo},
     *,
 };
+use serde_json::{Value, json};
+use std::{fs, io::BufReader, net::TcpListener, time::Duration};
 
 /// Writes these calls at once. Their ids count from 0.
 fn pipeline(client: &mut Piped, tools: &[&str]) {
@@ -46,7 +46,7 @@ fn a_call_that_waits_for_a_limit_is_overtaken() {
         json!({ "counter": "c", "window": "45s", "max": 1, "rolling": true, "wait": "50s" });
     let home = Home::with(&json!({ "echo": { "limits": [limit] }, "list_customers": {} }));
     let mut wrap = home.wrap(&demo()).initialized();
-    assert_eq!(support::piped::denial(&wrap.echo()), None);
+    assert_eq!(daemon_tests_support::piped::denial(&wrap.echo()), None);
     pipeline(&mut wrap, &["echo", "list_customers"]);
     assert_eq!(wrap.receive()["id"], 1);
 }

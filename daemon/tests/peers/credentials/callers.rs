@@ -1,11 +1,11 @@
 //! What a server learns of each caller: forwarded headers, claims, exchanged tokens, and the keys of grants.
 
 use super::{Site, caller, config, tool_names, vault, whoami};
-use serde_json::{Value, json};
-use support::{
+use daemon_tests_support::{
     Client, Gate, new_token,
     setups::credentials::{Browser, client_with, operate, text},
 };
+use serde_json::{Value, json};
 
 fn open(site: &Site, mut server: Value) -> Value {
     server["url"] = json!(format!("{}/open", site.origin));
@@ -239,7 +239,7 @@ fn a_grant_with_the_id_of_a_deleted_one_does_not_get_its_key() {
             .trim()
             .to_owned()
     };
-    support::approver::Approver::at(&gate);
+    daemon_tests_support::approver::Approver::at(&gate);
     let first = create();
     for (grant, token) in [("ci", &first), ("g0", &tokens[0].text)] {
         operate(&gate, &format!("grant secret {grant} s"), "key").unwrap();
@@ -253,13 +253,13 @@ fn a_grant_with_the_id_of_a_deleted_one_does_not_get_its_key() {
     assert!(is_asked(&create()));
 
     gate.rewrite(&config(&server, &[], &vault()));
-    support::eventually("its key is deleted", || {
+    daemon_tests_support::eventually("its key is deleted", || {
         !operate(&gate, "server connections s", "")
             .unwrap()
             .contains("g0")
     });
     gate.rewrite(&config(&server, &[&tokens[1]], &vault()));
-    support::operator::reload(&gate);
+    daemon_tests_support::operator::reload(&gate);
     assert!(is_asked(&tokens[1].text));
 
     operate(&gate, "grant secret g0 s", "key").unwrap();
@@ -269,12 +269,12 @@ fn a_grant_with_the_id_of_a_deleted_one_does_not_get_its_key() {
     gate.wait();
     gate.rewrite(&config(&server, &[], &vault()));
     let gate = gate.restart_ended();
-    support::eventually("the start deletes it", || {
+    daemon_tests_support::eventually("the start deletes it", || {
         operate(&gate, "server connections s", "")
             .is_ok_and(|rows| !rows.contains("g0") && rows.contains("grant/ci"))
     });
     operate(&gate, "grant revoke ci", "").unwrap();
-    support::eventually("a revocation deletes it", || {
+    daemon_tests_support::eventually("a revocation deletes it", || {
         !operate(&gate, "server connections s", "")
             .unwrap()
             .contains("grant/ci")

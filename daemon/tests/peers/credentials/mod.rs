@@ -6,12 +6,12 @@ mod shared;
 mod user;
 
 use crate::installed;
-use serde_json::{Value, json};
-use std::process::Child;
-use support::{
+use daemon_tests_support::{
     Client, Token,
     setups::credentials::{Browser, VAULT_KEY, text},
 };
+use serde_json::{Value, json};
+use std::process::Child;
 
 /// A script of `tests/peers` that prints its origin, until dropped.
 struct Site {

@@ -3,13 +3,13 @@
 use super::{Site, caller, config, tool_names, whoami};
 use crate::installed;
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
-use rustix::process::Signal;
-use serde_json::{Value, json};
-use std::io::{BufReader, Write as _};
-use support::{
+use daemon_tests_support::{
     setups::credentials::{Browser, VAULT_KEY, client_with, csrf, link_in, operate, text},
     *,
 };
+use rustix::process::Signal;
+use serde_json::{Value, json};
+use std::io::{BufReader, Write as _};
 
 struct Company {
     provider: Site,
@@ -56,7 +56,7 @@ impl Company {
     /// A client that has signed in at the company's provider.
     fn agent(&self, person: &str, path: &str) -> Client {
         let (base, issuer, verifier) = (&self.base, &self.provider.origin, "v".repeat(43));
-        let challenge = URL_SAFE_NO_PAD.encode(daemon::hash::sha256(verifier.as_bytes()));
+        let challenge = URL_SAFE_NO_PAD.encode(daemon_base::hash::sha256(verifier.as_bytes()));
         let common = format!("client_id=agent&redirect_uri={base}/agent&resource={base}");
         let asked = format!(
             "{issuer}/auth?{common}&response_type=code&scope=mcp&code_challenge={challenge}&code_challenge_method=S256"

@@ -1,14 +1,14 @@
 //! One account for all callers: `oauth: client` and `oauth: shared`.
 
 use super::{Site, caller, config, vault, whoami};
-use rustix::process::Signal;
-use serde_json::{Value, json};
-use std::{fs, thread, time::Duration};
-use support::{
+use daemon_tests_support::{
     hosted::{Habit, Hosted},
     setups::credentials::{Browser, VAULT_KEY, operate},
     *,
 };
+use rustix::process::Signal;
+use serde_json::{Value, json};
+use std::{fs, thread, time::Duration};
 
 fn shared(site: &Site) -> Value {
     json!({ "url": site.url(), "oauth": "shared" })
@@ -85,13 +85,16 @@ fn client_credentials_are_fetched_once_replaced_after_a_401_and_widened_after_a_
 fn the_dashboard_connects_and_disconnects_the_account_for_all() {
     let (site, token) = (Site::accounts(), new_token());
     let gate = Gate::start(&config(&shared(&site), &[&token], &vault()));
-    let (tab, name) = (support::dashboard::Tab::open(&gate), ("name", "s"));
+    let (tab, name) = (
+        daemon_tests_support::dashboard::Tab::open(&gate),
+        ("name", "s"),
+    );
     assert!(
         tab.page("servers/show?name=s")
             .contains("No account is connected")
     );
     let page = tab.post("servers/connect", &[name]).text();
-    let link = support::dashboard::between(&page, "href=\"http", "\"");
+    let link = daemon_tests_support::dashboard::between(&page, "href=\"http", "\"");
     Browser::of("team").connect(&format!("http{}", link.replace("&amp;", "&")));
     assert_eq!(whoami(&gate.client("s", &token))["account"], "team");
     let page = tab.page("servers/show?name=s");
@@ -338,7 +341,7 @@ fn metadata_that_cannot_be_trusted_gives_no_link() {
 fn twenty_calls_on_three_nodes_at_expiry_cause_one_renewal() {
     const SECONDS: u64 = 4;
     let site = Site::start("accounts.mjs", &json!({ "seconds": SECONDS }));
-    let mut world = support::setups::shipped_cluster::World::new();
+    let mut world = daemon_tests_support::setups::shipped_cluster::World::new();
     for node in ["a", "b", "c"] {
         let path = world.path(&format!("config/cluster/{node}.yaml"));
         let text = fs::read_to_string(&path).unwrap();

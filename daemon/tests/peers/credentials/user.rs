@@ -1,13 +1,13 @@
 //! `wrap`, `connect` and `tools` as the user who runs them.
 
 use super::{Site, caller, tool_names};
-use serde_json::{Value, json};
-use std::{fs, os::unix::fs::PermissionsExt as _, path::Path, thread};
-use support::{
+use daemon_tests_support::{
     eventually,
     piped::Piped,
     setups::credentials::{Browser, User, link_in, text},
 };
+use serde_json::{Value, json};
+use std::{fs, os::unix::fs::PermissionsExt as _, path::Path, thread};
 
 fn account(agent: &mut Piped) -> Value {
     caller(&agent.call("whoami", &json!({})))["account"].take()

@@ -2,9 +2,9 @@
 
 use super::web::browse;
 use crate::installed::OidcProvider;
-use daemon::identity::SignInError;
+use daemon_base::sign_in::SignInError;
+use daemon_tests_support::setups::sign_in::{CALLBACK, Nodes, get, json_of};
 use serde_json::json;
-use support::setups::sign_in::{CALLBACK, Nodes, get, json_of};
 
 #[test]
 fn a_sign_in_ends_on_any_node_once_and_only_in_the_browser_that_began_it() {

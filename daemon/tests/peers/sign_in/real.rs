@@ -2,21 +2,21 @@
 
 use super::web::{balance, browse, form, post_form};
 use crate::installed::{Client as Official, OidcProvider};
-use serde_json::{Value, json};
-use support::{
+use daemon_tests_support::{
     Client, Gate, Reply, eventually, issuer,
     nodes::four,
     operator::done,
     setups::sign_in::{config, echo, field, get, has_keys, json_of, origin, staff, start},
     upstream,
 };
-use test_server::Running;
+use loadtest_server::Running;
+use serde_json::{Value, json};
 
 const CALLBACK: &str = "http://127.0.0.1:1/callback";
 const VERIFIER: &str = "a-verifier-of-at-least-forty-three-characters";
 
 fn challenge() -> String {
-    issuer::encoded(daemon::hash::sha256(VERIFIER.as_bytes()))
+    issuer::encoded(daemon_base::hash::sha256(VERIFIER.as_bytes()))
 }
 
 fn authorization(endpoint: &str, client_id: &str, redirect_uri: &str, resource: &str) -> String {
@@ -58,7 +58,7 @@ fn is_echo(answer: &Value) -> bool {
 }
 
 /// A node of [`four`] denies while it has not heard of the cluster for a second, which a loaded machine can cause.
-fn patient(config: &str) -> Vec<support::nodes::Node> {
+fn patient(config: &str) -> Vec<daemon_tests_support::nodes::Node> {
     let mut nodes = four(config);
     for node in &mut nodes[..3] {
         node.config = node

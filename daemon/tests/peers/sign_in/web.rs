@@ -1,11 +1,11 @@
 //! Plain requests, a browser that follows redirects, and a load balancer. All of them stay on loopback.
 
+use daemon_tests_support::{Reply, setups::sign_in::request};
 use std::{
     collections::BTreeMap,
     io::{self, BufRead, BufReader, Write},
     net::{Shutdown, SocketAddr, TcpListener, TcpStream},
 };
-use support::{Reply, setups::sign_in::request};
 use url::{Url, form_urlencoded};
 
 pub fn form(fields: &[(&str, &str)]) -> String {

@@ -1,20 +1,20 @@
 //! How children are started, bounded and ended.
 
 use super::{HUNG_AFTER, is_stream, patiently, start, until};
-use daemon::{
+use daemon_base::{
     bounds::Bounds,
-    upstream::{Error, ErrorKind, stdio::Process},
     view::{Rlimits, StdioTarget},
 };
-use proto::id::ServerName;
+use daemon_core::servers::upstream::{Error, ErrorKind, stdio::Process};
+use daemon_tests_support::{
+    runs,
+    setups::stdio::{call, name, pool, request, result, target},
+};
+use proto_ledger::id::ServerName;
 use serde_json::json;
 use std::{
     sync::{Arc, atomic::Ordering},
     time::Duration,
-};
-use support::{
-    runs,
-    setups::stdio::{call, name, pool, request, result, target},
 };
 use tokio::{task::spawn_blocking, time};
 

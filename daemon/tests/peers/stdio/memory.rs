@@ -1,11 +1,11 @@
 //! The memory for what a process sends, and for what it has not read yet.
 
 use super::{all, patiently, start, until};
-use daemon::{bounds::Bounds, budget::ByteBudget};
-use proto::id::GrantId;
+use daemon_base::{bounds::Bounds, budget::ByteBudget};
+use daemon_tests_support::setups::stdio::{pool, request};
+use proto_ledger::id::GrantId;
 use serde_json::json;
 use std::time::Duration;
-use support::setups::stdio::{pool, request};
 
 #[tokio::test]
 async fn a_process_waits_while_its_clients_hold_too_much_of_what_it_sent() {

@@ -4,16 +4,14 @@ mod life;
 mod memory;
 mod streams;
 
-use daemon::{
-    bounds::Bounds,
-    upstream::{
-        Call, Reply,
-        stdio::{Pool, Process},
-    },
+use daemon_base::bounds::Bounds;
+use daemon_core::servers::upstream::{
+    Call, Reply,
+    stdio::{Pool, Process},
 };
+use daemon_tests_support::setups::stdio::{name, next, request, target};
 use serde_json::{Value, json};
 use std::{sync::Arc, time::Duration};
-use support::setups::stdio::{name, next, request, target};
 
 /// Returns when Python runs the script: on a busy machine its start outlasts the time in which a reply comes whole.
 async fn start(pool: &Pool, script: &str) -> Arc<Process> {

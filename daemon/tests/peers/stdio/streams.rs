@@ -2,13 +2,11 @@
 
 use super::{all, is_stream, notification, patiently, start};
 use bytes::Bytes;
-use daemon::{
-    bounds::Bounds,
-    upstream::{Call, ErrorKind, stdio::Pool},
-};
+use daemon_base::bounds::Bounds;
+use daemon_core::servers::upstream::{Call, ErrorKind, stdio::Pool};
+use daemon_tests_support::setups::stdio::{call, name, next, pool, request, result, target};
 use serde_json::{Value, json};
 use std::{sync::atomic::Ordering, time::Duration};
-use support::setups::stdio::{call, name, next, pool, request, result, target};
 
 /// `n` progress notes, then the reply.
 const STEPS: &str = r#"
@@ -422,7 +420,7 @@ def handle(m):
         message.unwrap().unwrap();
         waited += 1;
     }
-    assert!(waited <= daemon::upstream::duplex::WAITING);
+    assert!(waited <= daemon_core::servers::upstream::duplex::WAITING);
     assert_eq!(dropped + messages.len() + waited, 20_000);
 }
 

@@ -1,17 +1,17 @@
 //! What pipelines and identity providers do to a gateway: they empty, cut and redeploy its files,
 //! prune its grants, and replace keys. `TOLLGATE_MODEL_PROGRAM` names another build to judge.
 
-use rustix::process::Signal;
-use serde_json::{Value, json};
-use std::{collections::BTreeSet, fs, path::PathBuf};
-use support::{
+use daemon_tests_support::{
     issuer::{Issuer, Key, now_s},
     operator::Operator,
     setups::sign_in::{client, has_keys},
     *,
 };
+use loadtest_server::{Rng, Running};
+use rustix::process::Signal;
+use serde_json::{Value, json};
+use std::{collections::BTreeSet, fs, path::PathBuf};
 use tempfile::TempDir;
-use test_server::{Rng, Running};
 
 const STEPS: usize = 45;
 

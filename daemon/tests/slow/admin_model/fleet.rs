@@ -1,6 +1,12 @@
 //! Three voters and a lease client as real processes, and what can be seen of them from outside.
 
 use super::grants::{Entries, Model, Origin, Terms};
+use daemon_tests_support::{
+    nodes::{Node, four_with},
+    operator::Operator,
+    *,
+};
+use loadtest_server::Running;
 use proto::grant::IMPORTED_FROM;
 use rustix::process::Signal;
 use serde_json::{Value, json};
@@ -11,12 +17,6 @@ use std::{
     thread,
     time::Duration,
 };
-use support::{
-    nodes::{Node, four_with},
-    operator::Operator,
-    *,
-};
-use test_server::Running;
 
 pub const NAMES: [&str; 4] = ["node-a", "node-b", "node-c", "node-d"];
 /// The nodes before this one are the voters.

@@ -1,7 +1,7 @@
 //! The model of a cluster's grants: what each token may do at each node.
 
+use daemon_tests_support::Token;
 use std::collections::BTreeMap;
-use support::Token;
 
 /// What a token may do, from least to most.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -8,14 +8,14 @@ use super::{
     fleet::{Fleet, LEASE_CLIENT, NAMES, Outcome},
     grants::{Access, Entries, Grant, Model, Origin, Terms},
 };
+use daemon_tests_support::*;
+use loadtest_server::Rng;
 use rustix::process::Signal;
 use serde_json::Value;
 use std::{
     collections::{BTreeMap, BTreeSet},
     time::Duration,
 };
-use support::*;
-use test_server::Rng;
 
 /// A node that has waited this long for a leader starts without one.
 const LEADER_WAIT: Duration = Duration::from_secs(3);

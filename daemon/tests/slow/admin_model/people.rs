@@ -1,15 +1,15 @@
 //! Random grants, ranks, expiries and restrictions for people who are in several groups.
 
 use super::seeds;
-use serde_json::{Value, json};
-use std::{collections::BTreeMap, time::Duration};
-use support::{
+use daemon_tests_support::{
     issuer::Issuer,
     operator::Operator,
     setups::sign_in::{client, start},
     *,
 };
-use test_server::Rng;
+use loadtest_server::Rng;
+use serde_json::{Value, json};
+use std::{collections::BTreeMap, time::Duration};
 
 const STEPS: usize = 30;
 const GROUPS: [&str; 3] = ["a", "b", "c"];

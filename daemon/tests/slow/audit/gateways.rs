@@ -1,8 +1,6 @@
 //! A voter merges the audit trails of all nodes.
 
-use proto::admin::trail::{AuditPage, GetAudit};
-use serde_json::json;
-use support::{
+use daemon_tests_support::{
     Gate, new_token,
     nodes::four,
     operator::{err, out},
@@ -10,14 +8,17 @@ use support::{
     setups::audit::{asked, calls, column, one_server, records},
     upstream,
 };
+use proto::admin::trail::{AuditPage, GetAudit};
+use serde_json::json;
 
-fn page(gate: &Gate, query: &GetAudit) -> Result<AuditPage, daemon::admin::ClientError> {
+fn page(gate: &Gate, query: &GetAudit) -> Result<AuditPage, daemon_api::client::ClientError> {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build();
-    runtime
-        .unwrap()
-        .block_on(daemon::admin::call(&gate.path("admin/admin.sock"), query))
+    runtime.unwrap().block_on(daemon_api::client::call(
+        &gate.path("admin/admin.sock"),
+        query,
+    ))
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! The trail is whole, or says what it lacks (docs/src/audit.md#when-records-can-be-lost).
 
+use daemon_tests_support::{calls::config, played::played, setups::audit::records, *};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 use std::{
@@ -10,7 +11,6 @@ use std::{
     thread::scope,
     time::Duration,
 };
-use support::{calls::config, played::played, setups::audit::records, *};
 
 /// `None`: the gateway has gone. The harness would take that for a fault.
 fn try_call(client: &Client, tool: &str) -> Option<usize> {

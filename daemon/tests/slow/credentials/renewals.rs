@@ -1,7 +1,7 @@
 //! Credentials that die, and renewals that are interrupted.
 
+use daemon_tests_support::{eventually, hosted::Hosted, pause, setups::credentials::User};
 use rustix::process::Signal;
-use support::{eventually, hosted::Hosted, pause, setups::credentials::User};
 
 #[test]
 fn the_refresh_token_of_a_process_that_was_killed_is_not_sent_again() {

@@ -3,9 +3,9 @@
 //! A [`Case`] is one client's visit, and consists of [`Step`]s. A step that calls a tool carries its [`Script`] as the
 //! tool's arguments, so the request that a failure prints also says what the server did.
 
+use loadtest_server::Rng;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-use test_server::Rng;
 
 /// The default of `bounds.reply_bytes`.
 const REPLY_BYTES: usize = 32 << 20;

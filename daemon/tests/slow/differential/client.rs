@@ -10,6 +10,7 @@ use super::{
     server::{LEGACY, MODERN, ScriptedServer, VERSION_KEY, is_request},
     ways::Way,
 };
+use daemon_tests_support::{clock, pause};
 use serde_json::{Value, json};
 use std::{
     sync::{
@@ -18,7 +19,6 @@ use std::{
     },
     time::{Duration, Instant},
 };
-use support::{clock, pause};
 
 /// How long the client waits for the next message of a step. Once that has happened in vain the test has failed, and
 /// the wait is shortened so that the report comes soon.

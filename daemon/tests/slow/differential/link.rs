@@ -5,6 +5,7 @@ use super::{
     server::{LEGACY, MODERN, is_request},
     wire::odd_text,
 };
+use daemon_tests_support::*;
 use serde_json::{Value, json};
 use std::{
     collections::HashMap,
@@ -14,7 +15,6 @@ use std::{
     sync::mpsc::{Receiver, Sender, channel},
     thread,
 };
-use support::*;
 
 /// Something that has come to the client. `request` is the id of the request whose HTTP reply has brought it.
 pub enum Arrival {
@@ -327,7 +327,7 @@ fn parse(bytes: &[u8]) -> Value {
 fn abbreviate(value: &mut Value) {
     match value {
         Value::String(text) if text.len() > 400 => {
-            let digest = &daemon::hash::sha256(text.as_bytes())[..8];
+            let digest = &daemon_base::hash::sha256(text.as_bytes())[..8];
             *text = format!("{text:.60}… ({} bytes, {digest:02x?})", text.len());
         }
         Value::Array(items) => items.iter_mut().for_each(abbreviate),

@@ -8,6 +8,7 @@ use super::{
     case::{Case, Script},
     wire::Outlet,
 };
+use daemon_tests_support::{PATIENCE, clock, pause};
 use serde_json::{Value, json};
 use std::{
     collections::{BTreeSet, HashMap},
@@ -17,7 +18,6 @@ use std::{
     thread,
     time::Duration,
 };
-use support::{PATIENCE, clock, pause};
 
 pub const VERSION_KEY: &str = "io.modelcontextprotocol/protocolVersion";
 pub const LEGACY: &str = "2025-11-25";

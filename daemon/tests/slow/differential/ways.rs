@@ -1,9 +1,9 @@
 //! The ways from a client to the scripted servers of one case.
 
 use super::{case::Case, link::Link, server::ScriptedServer};
+use daemon_tests_support::*;
 use serde_json::json;
 use std::sync::Arc;
-use support::*;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Way {
@@ -98,7 +98,7 @@ impl<'a> Stage<'a> {
         match way {
             Way::Direct if self.case.is_command => {
                 let [program, args @ ..] = server.command();
-                Link::lines(support::program(program).args(args), is_modern)
+                Link::lines(daemon_tests_support::program(program).args(args), is_modern)
             }
             Way::Direct => Link::http(
                 Client {

@@ -1,6 +1,7 @@
 //! How the scripted server writes its messages: as JSON, as events or as lines, and in pieces.
 
 use super::case::{Framing, ODD_VALUES, Script, Spelling};
+use daemon_tests_support::pause;
 use serde_json::{Value, json};
 use std::{
     io::Write,
@@ -8,7 +9,6 @@ use std::{
     sync::{Arc, Mutex},
     time::Duration,
 };
-use support::pause;
 
 /// Stands in a message for the script's long text, which is too slow to build as a `Value`.
 pub const LONG_TEXT: &str = "<long text>";
@@ -141,7 +141,7 @@ pub fn odd_text(index: usize) -> String {
 
 /// The cuts depend on the length alone. Most are near an end of the text, where a reader has most to decide.
 fn write_pieces(stream: &mut TcpStream, text: &str, cuts: usize, is_chunked: bool) {
-    let mut rng = test_server::Rng::new(text.len() as u64);
+    let mut rng = loadtest_server::Rng::new(text.len() as u64);
     let mut ends = vec![text.len()];
     for cut in 0..cuts {
         let near = rng.below(text.len().min(160) as u64) as usize;

@@ -1,12 +1,12 @@
 //! Servers that ignore discovery, and timeouts that cancel a call at the server.
 
-use serde_json::json;
-use support::{
+use daemon_tests_support::{
     eventually, hang,
     legacy_server::{Server, ordinary},
     open,
     setups::remote::{Setup, Way, before},
 };
+use serde_json::json;
 
 #[test]
 fn a_server_that_ignores_discovery_or_hangs_up_on_it_is_served() {

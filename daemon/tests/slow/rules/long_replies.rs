@@ -1,11 +1,11 @@
 //! Replies that are so long that they wait for their turn, for memory or for another thread.
 
-use serde_json::json;
-use support::{
+use daemon_tests_support::{
     Gate, new_token,
     played::{Played, played},
     setups::rules::{config, is_whole, masks, response},
 };
+use serde_json::json;
 
 /// The tool `event` answers with an event after two long ones of progress, and any other with JSON.
 fn server(is_modern: bool) -> Played {

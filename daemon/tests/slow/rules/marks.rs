@@ -1,16 +1,16 @@
 //! Marks and `after` (docs/src/marks.md).
 
-use serde_json::json;
-use std::sync::{
-    Arc, RwLock,
-    atomic::{AtomicUsize, Ordering::Relaxed},
-};
-use support::{
+use daemon_tests_support::{
     ask, eventually, new_token,
     nodes::four,
     played::{played, tools},
     setups::rules::{config, done, rules},
     told, upstream,
+};
+use serde_json::json;
+use std::sync::{
+    Arc, RwLock,
+    atomic::{AtomicUsize, Ordering::Relaxed},
 };
 
 #[test]

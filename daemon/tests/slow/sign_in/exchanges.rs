@@ -1,7 +1,6 @@
 //! Token exchange and ID-JAG at several nodes at once (docs/src/single-sign-on.md).
 
-use std::thread;
-use support::{
+use daemon_tests_support::{
     issuer::Fault,
     nodes::four_patient,
     setups::{
@@ -12,6 +11,7 @@ use support::{
     },
     *,
 };
+use std::thread;
 
 #[test]
 fn parallel_calls_across_a_refresh_and_restarts_sign_nobody_out_and_ask_for_one_assertion() {

@@ -1,12 +1,12 @@
 //! A node without its voters stops serving people.
 
-use serde_json::json;
-use support::{
+use daemon_tests_support::{
     issuer::Issuer,
     nodes::four,
     setups::sign_in::{allowed, client, config, staff},
     *,
 };
+use serde_json::json;
 
 #[test]
 fn a_node_that_cannot_hear_of_revocations_serves_no_person() {

@@ -1,23 +1,23 @@
 //! How the gateway gets an issuer's keys while that issuer hangs.
 
-use rustix::process::Signal;
-use serde_json::{Value, json};
-use support::{
+use daemon_tests_support::{
     clock,
     issuer::{self, Fault, Issuer, changed},
     operator::done,
     setups::sign_in::{config, echo, staff},
     unix_ms, upstream, *,
 };
+use rustix::process::Signal;
+use serde_json::{Value, json};
 
 #[test]
 fn ten_thousand_unknown_keys_cause_one_fetch_and_known_tokens_go_on_while_it_hangs() {
     let (server, issuer) = (upstream(), Issuer::start());
     let text = config(&server, &issuer.auth(), &staff("open"));
-    let view = daemon::config::load_text(&text, "/".as_ref(), 1)
+    let view = daemon_config::load_text(&text, "/".as_ref(), 1)
         .unwrap()
         .view;
-    let identities = daemon::identity::Identities::default();
+    let identities = daemon_core::auth::identity::Identities::default();
     let verify = async |token: &str| identities.verify(&view.auth, token, unix_ms()).await;
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
@@ -48,8 +48,12 @@ fn ten_thousand_unknown_keys_cause_one_fetch_and_known_tokens_go_on_while_it_han
             good.is_some_and(|good| good.is_ok()),
             "a token of a known key waits for nothing"
         );
-        let is_unavailable =
-            |one: &Result<_, _>| matches!(one, Err(daemon::identity::TokenError::Unavailable(_)));
+        let is_unavailable = |one: &Result<_, _>| {
+            matches!(
+                one,
+                Err(daemon_core::auth::identity::TokenError::Unavailable(_))
+            )
+        };
         assert!(flood.await.iter().all(is_unavailable));
         assert!(is_unavailable(&verify(&unknown(0)).await));
         assert!((1..=1 + clock::since(began).as_secs() as usize / 30).contains(&issuer.asked("/")));
@@ -81,7 +85,10 @@ fn start_reload_and_restart_need_no_provider() {
     eventually("the keys come", || {
         echo(&gate, &issuer.token(json!({}))).status == 200
     });
-    let stored = format!("issuers/{}.json", daemon::hash::fingerprint(&issuer.url));
+    let stored = format!(
+        "issuers/{}.json",
+        daemon_base::hash::fingerprint(&issuer.url)
+    );
     eventually("they are stored", || gate.state().join(&stored).exists());
 
     issuer.change(|state| state.fault = Fault::Hangs);

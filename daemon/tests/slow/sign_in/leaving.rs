@@ -1,9 +1,6 @@
 //! Offboarding, and sign-ins without a majority, on three voters and a lease client.
 
-use rustix::process::Signal;
-use serde_json::{Value, json};
-use std::net::SocketAddr;
-use support::{
+use daemon_tests_support::{
     calls::listening,
     dashboard::{encoded, request},
     nodes::{Node, four_with},
@@ -15,6 +12,9 @@ use support::{
     },
     *,
 };
+use rustix::process::Signal;
+use serde_json::{Value, json};
+use std::net::SocketAddr;
 
 /// The nodes, and the addresses of their dashboards. The tool `list_customers` needs an approval.
 fn cluster(company: &Company) -> (Vec<Node>, Vec<SocketAddr>) {

@@ -1,8 +1,6 @@
 //! Codes and refresh tokens in a cluster, and the room that sign-ins take in its ledger.
 
-use serde_json::json;
-use std::{collections::BTreeSet, thread};
-use support::{
+use daemon_tests_support::{
     issuer::Issuer,
     nodes::four_patient,
     operator::done,
@@ -12,6 +10,8 @@ use support::{
     },
     *,
 };
+use serde_json::json;
+use std::{collections::BTreeSet, thread};
 
 fn at_once(apps: &[App], ask: impl Fn(&App) -> Reply + Sync) -> Vec<Reply> {
     thread::scope(|scope| {

@@ -1,13 +1,13 @@
 //! The data directory of a lease client of each release.
 
-use serde_json::json;
-use support::{
+use daemon_tests_support::{
     setups::{
         releases::{AA4567E, Release},
         stored::assert_has,
     },
     upstream,
 };
+use serde_json::json;
 
 #[test]
 fn a_lease_client_without_a_leader_enforces_its_stored_stops() {

@@ -1,7 +1,7 @@
 //! The person who answers held calls: at a gateway's admin socket, or in the state directory of `wrap`.
 
 use crate::{Gate, PATIENCE, RealTime, eventually, read_reply};
-use daemon::approvals::ApprovalStore;
+use daemon_core::rules::approvals::ApprovalStore;
 use proto::admin::approvals::{Approval, Approvals, GetApprovals};
 use serde_json::json;
 use std::{

@@ -3,13 +3,13 @@
 use crate::{
     Client, Connection, Reply, Token, inline, loadtest_binary, read_chunk, read_head, read_reply,
 };
+use loadtest_server::{Eras, Options, Running, Upstream};
 use serde_json::{Value, json};
 use std::{
     collections::VecDeque,
     io::{BufReader, Write},
     net::TcpStream,
 };
-use test_server::{Eras, Options, Running, Upstream};
 
 pub fn only(eras: Eras) -> Running {
     Upstream::start(Options {

@@ -6,7 +6,7 @@ use base64::{
     Engine as _,
     engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD},
 };
-use daemon::oauth::random_text;
+use daemon_core::auth::oauth::random_text;
 use serde_json::{Value, json};
 use std::{
     collections::{HashMap, HashSet},
@@ -357,8 +357,9 @@ impl State {
         {
             return error(400, "invalid_request");
         }
-        let challenge =
-            URL_SAFE_NO_PAD.encode(daemon::hash::sha256(get(form, "code_verifier").as_bytes()));
+        let challenge = URL_SAFE_NO_PAD.encode(daemon_base::hash::sha256(
+            get(form, "code_verifier").as_bytes(),
+        ));
         let is_offline = match (
             get(form, "grant_type"),
             self.codes.remove(get(form, "code")),

@@ -288,7 +288,7 @@ impl Issuer {
 
     /// Those of a new token of alice for the audience `gate`, with these changes.
     pub fn claims(&self, changes: &Value) -> Value {
-        let (now, id) = (now_s(), encoded(daemon::clock::random::<8>()));
+        let (now, id) = (now_s(), encoded(daemon_base::clock::random::<8>()));
         let usual = json!({ "iss": self.url, "sub": "alice", "aud": "gate", "iat": now, "exp": now + 600, "jti": id });
         changed(usual, changes)
     }

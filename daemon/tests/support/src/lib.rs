@@ -52,10 +52,10 @@ pub mod setups;
 pub mod ways;
 
 pub use client::*;
+pub use cluster_platform::clock;
 #[cfg(feature = "gateway")]
 pub use gateway::*;
 pub use net::*;
-pub use platform::clock;
 pub use process::*;
 pub use simulation::{RealTime, Simulation, skipping};
 pub use wait::*;

@@ -1,7 +1,7 @@
 //! Connections and listeners, on loopback or in a simulation's memory.
 
 use crate::{simulation, wait::PATIENCE};
-use platform::simulated;
+use cluster_platform::simulated;
 use std::{
     io::{self, Read, Write},
     net::{SocketAddr, TcpListener, TcpStream, UdpSocket},

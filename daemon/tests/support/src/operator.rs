@@ -1,7 +1,7 @@
 //! What an operator does to a running gateway, by commands and by the admin API.
 
 use crate::{Gate, Token, ask, eventually, told, tollgate_binary};
-use daemon::admin::ClientError;
+use daemon_api::client::ClientError;
 use proto::admin::{
     AdminCall,
     figures::{Figures, GetFigures},
@@ -35,7 +35,11 @@ pub fn admin_with<C: AdminCall>(
     eventually("the socket is there", || socket.exists());
     let mut runtime = tokio::runtime::Builder::new_current_thread();
     let runtime = runtime.enable_all().build().unwrap();
-    runtime.block_on(daemon::admin::call_with(&socket, request, document.into()))
+    runtime.block_on(daemon_api::client::call_with(
+        &socket,
+        request,
+        document.into(),
+    ))
 }
 
 pub fn figures(gate: &Gate, seconds: Option<u32>, local: bool) -> Figures {
@@ -121,7 +125,7 @@ pub fn reload(gate: &Gate) -> Value {
     let socket = gate.path("admin/admin.sock");
     let reloaded = runtime
         .unwrap()
-        .block_on(daemon::admin::call(&socket, &proto::admin::Reload {}));
+        .block_on(daemon_api::client::call(&socket, &proto::admin::Reload {}));
     serde_json::to_value(reloaded.unwrap()).unwrap()
 }
 

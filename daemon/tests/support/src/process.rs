@@ -1,7 +1,7 @@
 //! Starts programs, and looks at their processes.
 
 use crate::wait::{real_unix_ms, shift_ms};
-use platform::simulated::SHIFT_VARIABLE;
+use cluster_platform::simulated::SHIFT_VARIABLE;
 use std::{
     ffi::OsStr,
     fs,

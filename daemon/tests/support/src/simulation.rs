@@ -9,7 +9,7 @@
 //! commands take part, and it also holds while a scripted server's thread is at work.
 
 use crate::wait::{self, REAL_PATIENCE};
-use platform::simulated::{self, ClockBrake, Machine};
+use cluster_platform::simulated::{self, ClockBrake, Machine};
 use std::{
     cell::{Cell, RefCell},
     sync::{Arc, Mutex, Once, OnceLock, Weak, mpsc},

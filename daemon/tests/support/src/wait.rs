@@ -4,7 +4,7 @@
 //! `program` hands it on to Tollgate's processes. So no window of an hour or a day ends in a test.
 
 use crate::simulation::{self, skipping};
-use platform::{clock, simulated};
+use cluster_platform::{clock, simulated};
 use std::{
     io::{self, ErrorKind, Read},
     sync::LazyLock,

@@ -6,8 +6,8 @@ use crate::{
     piped::Piped,
     *,
 };
+use loadtest_server::{Eras, Running};
 use serde_json::{Value, json};
-use test_server::{Eras, Running};
 
 /// How a client reaches a gateway, or does without one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,6 +1,7 @@
 //! Where the shipped balancers send an agent when their lines for affinity are enabled.
 
 use super::{connect_from, open_balancers};
+use daemon_tests_support::{setups::shipped_cluster::World, *};
 use rustix::process::Signal;
 use serde_json::json;
 use std::{
@@ -9,7 +10,6 @@ use std::{
     io::Write as _,
     net::{SocketAddr, TcpStream},
 };
-use support::{setups::shipped_cluster::World, *};
 
 /// With this many agents, the chance that a fair hash leaves one of three nodes out is 1 in 10^10.
 const AGENTS: u8 = 60;

@@ -1,8 +1,8 @@
 //! A backup lies where no server works, and `--undo` finds it.
 
+use daemon_tests_support::setups::import::{BACKUP, FILE, IMPORT, assert_says, serving};
 use serde_json::json;
 use std::{fs, os::unix::fs::PermissionsExt as _};
-use support::setups::import::{BACKUP, FILE, IMPORT, assert_says, serving};
 
 #[test]
 fn a_backup_is_kept_outside_the_folders_that_servers_are_given() {

@@ -1,7 +1,7 @@
 //! An import keeps secrets private and out of git.
 
+use daemon_tests_support::setups::import::{Project, assert_says, with_secret};
 use serde_json::json;
-use support::setups::import::{Project, assert_says, with_secret};
 
 #[test]
 fn secrets_go_to_private_files_and_tokens_to_the_client_only() {

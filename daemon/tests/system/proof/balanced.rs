@@ -8,7 +8,9 @@ use super::{
     record,
 };
 use crate::balancers::{enable_affinity, open_balancers};
+use daemon_tests_support::{setups::shipped_cluster::World, *};
 use loadtest::result::{Document, LimitWindow, Verdict};
+use loadtest_server::Running;
 use serde_json::json;
 use std::{
     fs,
@@ -17,8 +19,6 @@ use std::{
     process::{Child, Stdio},
     time::Duration,
 };
-use support::{setups::shipped_cluster::World, *};
-use test_server::Running;
 
 const VOTERS: usize = 3;
 const NODES: usize = 12;

@@ -6,6 +6,7 @@ use super::{
     record,
     storms::pause,
 };
+use daemon_tests_support::{Client, issuer::Issuer, read_reply, within};
 use serde_json::{Value, json};
 use std::{
     fs,
@@ -15,7 +16,6 @@ use std::{
     thread,
     time::Duration,
 };
-use support::{Client, issuer::Issuer, read_reply, within};
 
 const PEOPLE: usize = 20;
 /// Servers, each with a tool and its price in cents.

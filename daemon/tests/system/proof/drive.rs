@@ -1,6 +1,7 @@
 //! Callers: threads in the hub, each with a connection to every node, calling as fast as they are told to.
 
 use super::{judge::arguments, net::Net};
+use daemon_tests_support::{Client, Token, clock, read_reply};
 use serde_json::{Value, json};
 use std::{
     collections::BTreeMap,
@@ -13,7 +14,6 @@ use std::{
     },
     time::{Duration, Instant},
 };
-use support::{Client, Token, clock, read_reply};
 
 /// How long a call may take before its caller turns away.
 const TIMEOUT: Duration = Duration::from_secs(2);
@@ -74,7 +74,7 @@ impl Plan<'_> {
             if self.amount != 1 {
                 arguments["amount"] = json!(self.amount);
             }
-            let begun_ms = daemon::clock::now().unix_ms;
+            let begun_ms = daemon_base::clock::now().unix_ms;
             arguments["begun_ms"] = json!(begun_ms);
             let bytes = self.bytes(self.nodes[node], token, &arguments);
             let counter = match exchange(&mut lines[node], self.nodes[node], &bytes) {
@@ -187,7 +187,7 @@ impl Tally {
 
 /// Waits until the next window of this length begins.
 pub fn next_window(window_ms: u64) {
-    let now = daemon::clock::now().unix_ms;
+    let now = daemon_base::clock::now().unix_ms;
     std::thread::sleep(Duration::from_millis(window_ms - now % window_ms));
 }
 

@@ -1,6 +1,7 @@
 //! Real gateways, each in a namespace of its own: three voters and, behind them, lease clients.
 
 use super::net::{Net, run};
+use daemon_tests_support::*;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 use std::{
@@ -10,7 +11,6 @@ use std::{
     process::{Child, Command, Stdio},
     time::Duration,
 };
-use support::*;
 use tempfile::TempDir;
 
 pub struct Node {

@@ -9,9 +9,9 @@ use super::{
     net::Net,
     record,
 };
+use daemon_tests_support::{Client, clock, eventually};
 use serde_json::json;
 use std::time::Duration;
-use support::{Client, clock, eventually};
 
 /// Leaders that are stopped in a usual run.
 const STOPS: usize = 10;

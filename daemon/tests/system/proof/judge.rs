@@ -1,13 +1,13 @@
 //! Joins what the gateways wrote down with what the server behind them did, by the id that each call carries: it stands
 //! in the arguments, once as a value for the server's record and once as a name for the audit trail.
 
+use loadtest_server::{Call, Recorder};
 use serde_json::{Value, json};
 use std::{
     collections::{BTreeMap, HashMap, HashSet},
     ops::Range,
     path::PathBuf,
 };
-use test_server::{Call, Recorder};
 
 /// How far a node's view of a window may be from the record's clock, milliseconds.
 const BORDER_MS: u64 = 700;

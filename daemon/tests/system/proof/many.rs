@@ -9,16 +9,16 @@ use super::{
     net::Net,
     record,
 };
+use daemon_tests_support::{Token, clock};
 use serde_json::json;
 use std::{sync::atomic::Ordering::Relaxed, time::Duration};
-use support::{Token, clock};
 
 /// A window that no run crosses but by a midnight between Sunday and Monday; then it waits.
 const WEEK_MS: u64 = 7 * 86_400_000;
 const MONDAY_MS: u64 = 4 * 86_400_000;
 
 fn not_across_a_week() {
-    let left = WEEK_MS - (daemon::clock::now().unix_ms - MONDAY_MS) % WEEK_MS;
+    let left = WEEK_MS - (daemon_base::clock::now().unix_ms - MONDAY_MS) % WEEK_MS;
     if left < 300_000 {
         std::thread::sleep(Duration::from_millis(left + 1_000));
     }

@@ -10,9 +10,9 @@ use super::{
     record,
     storms::pause,
 };
+use daemon_tests_support::{Token, tollgate_binary};
+use loadtest_server::Running;
 use std::{net::SocketAddr, path::Path, sync::atomic::Ordering::Relaxed, time::Duration};
-use support::{Token, tollgate_binary};
-use test_server::Running;
 
 const WINDOW_MS: u64 = 3_000;
 /// Each change has an agent of its own, which has never called before.
@@ -38,7 +38,7 @@ pub struct Scene<'a> {
 }
 
 pub fn now_ms() -> u64 {
-    daemon::clock::now().unix_ms
+    daemon_base::clock::now().unix_ms
 }
 
 fn told(url: String, kinds: Kinds, sets: [&[(String, Token)]; 2], max: u64) -> Told {

@@ -14,11 +14,11 @@ mod rolling;
 mod storms;
 mod upgrade;
 
+use daemon_tests_support::{Token, new_token};
+use loadtest_server::{Options, Running, Upstream};
 use net::Net;
 use serde_json::{Value, json};
 use std::net::SocketAddr;
-use support::{Token, new_token};
-use test_server::{Options, Running, Upstream};
 
 /// A policy with one limit on `echo` in windows of this length.
 pub fn limited(max: u64, window: &str) -> Value {

@@ -10,9 +10,9 @@ use super::{
     record,
     storms::pause,
 };
+use daemon_tests_support::{REAL_PATIENCE, within};
 use rustix::process::Signal;
 use std::{sync::atomic::Ordering::Relaxed, time::Duration};
-use support::{REAL_PATIENCE, within};
 
 const MAX: u64 = 24;
 const SPAN_MS: u64 = 2_000;

@@ -10,9 +10,9 @@ use super::{
     net::Net,
     record,
 };
+use daemon_tests_support::{clock, tollgate_binary, within};
 use rustix::process::Signal;
 use std::{path::Path, process::Command, time::Duration};
-use support::{clock, tollgate_binary, within};
 
 const WINDOW_MS: u64 = 10_000;
 const MAX: u64 = 30;
@@ -72,7 +72,7 @@ pub fn weather_with(
         // One window to find each other again, then one that counts.
         next_window(WINDOW_MS);
         next_window(WINDOW_MS);
-        quiet = daemon::clock::now().unix_ms / WINDOW_MS;
+        quiet = daemon_base::clock::now().unix_ms / WINDOW_MS;
         next_window(WINDOW_MS);
     });
     let (_dir, audits) = fleet.end();
@@ -252,7 +252,7 @@ fn a_voter_whose_disk_is_full_ends_and_the_quorum_goes_on() {
                     (victim + 1) % 3,
                     fleet.nodes[victim].dir().join("large.yaml"),
                 );
-                let until = clock::instant() + support::REAL_PATIENCE;
+                let until = clock::instant() + daemon_tests_support::REAL_PATIENCE;
                 let mut padding = 900 << 10;
                 let code = loop {
                     if let Some(code) = fleet.nodes[victim].ended() {
@@ -307,15 +307,21 @@ fn shrink_policy_everywhere(fleet: &Fleet, policy: &str) {
     let succeeds = |words: &[&str]| node.command(words).output().unwrap().status.success();
     let document = node.dir().join("small.yaml");
     std::fs::write(&document, r#"{"version": "1", "default": "deny"}"#).unwrap();
-    within(support::REAL_PATIENCE, "the policy is replaced", || {
-        succeeds(&["policy", "put", policy, document.to_str().unwrap()])
-    });
+    within(
+        daemon_tests_support::REAL_PATIENCE,
+        "the policy is replaced",
+        || succeeds(&["policy", "put", policy, document.to_str().unwrap()]),
+    );
     // A rotation succeeds only when every node has confirmed it, and so has all earlier changes.
     let binding = format!("s={policy}");
-    within(support::REAL_PATIENCE, "every node is up to date", || {
-        succeeds(&["grant", "create", "--id", "probe", "--server", &binding]);
-        succeeds(&["grant", "rotate", "probe"])
-    });
+    within(
+        daemon_tests_support::REAL_PATIENCE,
+        "every node is up to date",
+        || {
+            succeeds(&["grant", "create", "--id", "probe", "--server", &binding]);
+            succeeds(&["grant", "rotate", "probe"])
+        },
+    );
 }
 
 #[test]

@@ -11,7 +11,7 @@ use super::{
     storms::{pause, weather_with},
 };
 use crate::neighbours::earlier_release;
-use support::tollgate_binary;
+use daemon_tests_support::tollgate_binary;
 
 fn replace(fleet: &mut Fleet, node: usize, program: &str) {
     fleet.nodes[node].terminate();

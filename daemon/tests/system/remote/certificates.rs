@@ -1,9 +1,7 @@
 //! Certificates as people make them, of servers and for the gateway.
 
-use daemon::settings::TlsFiles;
-use serde_json::{Value, json};
-use std::path::PathBuf;
-use support::{
+use daemon_base::settings::TlsFiles;
+use daemon_tests_support::{
     legacy_server::{Server, ordinary},
     program,
     setups::{
@@ -11,6 +9,8 @@ use support::{
         remote::{Setup, tollgate_with},
     },
 };
+use serde_json::{Value, json};
+use std::path::PathBuf;
 use tempfile::TempDir;
 
 /// A certificate and its key.
@@ -59,7 +59,7 @@ impl Pair {
             client_ca: client.map(|client| client.cert.clone()),
             client_required: true,
         };
-        daemon::tls::server_config(&files, &[]).unwrap()
+        daemon_base::net::tls::server_config(&files, &[]).unwrap()
     }
 
     /// The keys for a server with this certificate, which wants that of `client`.
@@ -201,7 +201,7 @@ fn under_codex_the_systems_authorities_stay_beside_ssl_cert_file() {
 fn run_with(laptop: &Laptop, variables: &[(&str, &PathBuf)], line: &str) -> String {
     let mut command = laptop.program_in("home/shop", "tollgate");
     command.envs(variables.iter().copied());
-    support::told(&command.args(line.split(' ')).output().unwrap())
+    daemon_tests_support::told(&command.args(line.split(' ')).output().unwrap())
 }
 
 #[test]

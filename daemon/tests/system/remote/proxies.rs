@@ -1,18 +1,18 @@
 //! Outbound proxies, with tinyproxy on loopback.
 
 use super::certificates::Pair;
-use serde_json::json;
-use std::{
-    net::TcpStream,
-    process::{Child, Stdio},
-};
-use support::{
+use daemon_tests_support::{
     legacy_server::{Server, ordinary},
     setups::{
         protect::{Laptop, SHOP},
         remote::{PASSWORD, Setup, Way},
     },
     *,
+};
+use serde_json::json;
+use std::{
+    net::TcpStream,
+    process::{Child, Stdio},
 };
 use tempfile::TempDir;
 
@@ -166,11 +166,11 @@ fn the_variables_are_followed_only_on_request() {
 fn spans_take_the_proxy_that_is_named() {
     let proxy = Tinyproxy::start("");
     let (collector, server, token) = (
-        support::setups::spans::Collector::start(),
+        daemon_tests_support::setups::spans::Collector::start(),
         upstream(),
         new_token(),
     );
-    let files = support::calls::config(
+    let files = daemon_tests_support::calls::config(
         &json!({ "s": { "url": server.url() } }),
         &json!({}),
         &[&token],

@@ -1,14 +1,14 @@
 //! `wrap` keeps its pins from one start to the next.
 
-use serde_json::json;
-use std::{path::Path, sync::atomic::Ordering::Relaxed};
-use support::{
+use daemon_tests_support::{
     eventually,
     piped::Piped,
     program,
     setups::rules::{Changing, code, digest, policy},
     told, tollgate, tollgate_binary,
 };
+use serde_json::json;
+use std::{path::Path, sync::atomic::Ordering::Relaxed};
 
 /// Its state directory is `state` in `home`.
 fn start_wrap(server: &Changing, home: &Path) -> Piped {

@@ -1,7 +1,6 @@
 //! Marks and `after` (docs/src/marks.md).
 
-use serde_json::{Value, json};
-use support::{
+use daemon_tests_support::{
     piped::Piped,
     program, program_at,
     setups::{
@@ -10,6 +9,7 @@ use support::{
     },
     tollgate_binary,
 };
+use serde_json::{Value, json};
 
 #[test]
 fn all_wraps_of_a_user_share_their_marks() {

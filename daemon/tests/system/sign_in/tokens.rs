@@ -1,13 +1,13 @@
 //! Sign-in over HTTP/2, with curl.
 
-use serde_json::json;
-use support::{
+use daemon_tests_support::{
     Gate,
     issuer::Issuer,
     program,
     setups::sign_in::{config, has_keys, staff},
     told, upstream,
 };
+use serde_json::json;
 
 #[test]
 fn pages_and_tokens_are_served_over_http2_too() {

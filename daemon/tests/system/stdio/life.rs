@@ -1,11 +1,11 @@
 //! A command runs as the user that its configuration names.
 
-use daemon::{bounds::Bounds, view::RunAs};
-use serde_json::json;
-use support::{
+use daemon_base::{bounds::Bounds, view::RunAs};
+use daemon_tests_support::{
     require_root,
     setups::stdio::{name, pool, result, target},
 };
+use serde_json::json;
 
 #[tokio::test]
 async fn a_child_runs_as_the_named_user_without_other_groups() {

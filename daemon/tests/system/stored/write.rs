@@ -1,5 +1,10 @@
 //! Lets a binary of Tollgate write a fixture.
 
+use daemon_tests_support::{
+    Gate, eventually,
+    setups::stored::{BUDGET, CALLS, FIXTURES, WRITTEN_MS, config, copy, token},
+    upstream,
+};
 use rustix::process::Signal;
 use serde_json::json;
 use std::{
@@ -7,11 +12,6 @@ use std::{
     fs,
     path::{Path, PathBuf},
     process::Command,
-};
-use support::{
-    Gate, eventually,
-    setups::stored::{BUDGET, CALLS, FIXTURES, WRITTEN_MS, config, copy, token},
-    upstream,
 };
 
 #[test]
@@ -134,7 +134,7 @@ fn libfaketime() -> Option<PathBuf> {
 /// A release, which has no test clock, whose wall clock begins at this time.
 fn command_at(program: impl AsRef<OsStr>, unix_ms: u64) -> Command {
     let library = libfaketime().expect("libfaketime is missing (Debian: libfaketime)");
-    let offset_s = (unix_ms as i64 - daemon::clock::now().unix_ms as i64) / 1_000;
+    let offset_s = (unix_ms as i64 - daemon_base::clock::now().unix_ms as i64) / 1_000;
     let mut command = Command::new(program);
     command
         .env("LD_PRELOAD", library)

@@ -3,16 +3,16 @@
 //! whether it does. No call is judged and charged by both the hook and a `wrap`.
 
 use super::machine::Machine;
-use serde_json::{Value, json};
-use std::{collections::BTreeSet, fs, time::Duration};
-use support::{
+use daemon_tests_support::{
     piped::Piped,
     setups::{
         hooks::{CLAUDE_SETTINGS, CODEX_HOOKS, HookedCall, Verdict, codex_session},
         rules::code,
     },
 };
-use test_server::Rng;
+use loadtest_server::Rng;
+use serde_json::{Value, json};
+use std::{collections::BTreeSet, fs, time::Duration};
 
 const SERVER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/system/week/server.sh");
 const SHOP: &str = "home/shop";
@@ -241,7 +241,7 @@ impl Week {
         let is_lazy = self.client == Client::Codex && !self.steps.is_empty() && !is_overridden;
         // A user takes a moment to type the prompt whose first call starts a server.
         let moment = Duration::from_secs(if is_lazy { 3 } else { 0 });
-        let session = codex_session(platform::clock::system_time() - moment);
+        let session = codex_session(cluster_platform::clock::system_time() - moment);
         let servers = self.start_servers(is_lazy);
         self.windows.push(Window {
             session,
@@ -485,7 +485,7 @@ impl Week {
 
         let recorded = arguments.to_string();
         let mut records = Vec::new();
-        support::eventually(&what, || {
+        daemon_tests_support::eventually(&what, || {
             records = self.machine.recorded_calls();
             records.retain(|record| record["arguments"] == recorded);
             reply.is_none() || !records.is_empty()

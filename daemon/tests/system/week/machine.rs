@@ -1,11 +1,7 @@
 //! A person's machine, used only through git, an editor, `tollgate protect` and a client.
 
 use super::model::{DELETIONS, ONE_DELETION, Outcome, Place, SERVERS, WRITES};
-use serde_json::{Value, json};
-use std::{
-    env, fs, io::Write as _, ops::Deref, os::unix::fs::symlink, path::PathBuf, sync::LazyLock,
-};
-use support::{
+use daemon_tests_support::{
     PATIENCE,
     dashboard::between,
     played::{Played, played, tools},
@@ -14,6 +10,10 @@ use support::{
         rules::code,
     },
     told,
+};
+use serde_json::{Value, json};
+use std::{
+    env, fs, io::Write as _, ops::Deref, os::unix::fs::symlink, path::PathBuf, sync::LazyLock,
 };
 
 const SERVER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/system/week/server.sh");

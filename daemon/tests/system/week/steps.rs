@@ -7,12 +7,12 @@ use super::{
         WRITES,
     },
 };
-use std::{collections::BTreeSet, fs};
-use support::{
+use daemon_tests_support::{
     dashboard::between,
     setups::protect::{Dashboard, target_field},
 };
-use test_server::Rng;
+use loadtest_server::Rng;
+use std::{collections::BTreeSet, fs};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Step {

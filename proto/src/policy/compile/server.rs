@@ -1,12 +1,10 @@
 //! What a compiled policy has anew on each server: its limits, and the baseline's exceptions.
 
 use super::{LABEL_BYTES_MAX, Members, Policy, Postures, Rules, list_revision, revision};
-use crate::{
-    limit::{
-        Kind, Scope,
-        identity::{IdentityParts, counter_key},
-    },
-    policy::{baseline::Baseline, ir, uses::Uses},
+use crate::policy::{baseline::Baseline, ir, uses::Uses};
+use proto_ledger::limit::{
+    Kind, Scope,
+    identity::{IdentityParts, counter_key},
 };
 use std::sync::Arc;
 
@@ -105,10 +103,8 @@ fn label(parts: &[&str]) -> Arc<str> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{
-        limit::HashKey,
-        policy::{Exception, Posture, compile, compile::Site, load},
-    };
+    use crate::policy::{Exception, Posture, compile, compile::Site, load};
+    use proto_ledger::limit::HashKey;
 
     const POLICY: &str = "version: '1'
 default: deny

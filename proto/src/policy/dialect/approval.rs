@@ -8,13 +8,12 @@ use super::{
 };
 use crate::{
     doc::{Any, Entry, Node, Spanned, Value},
-    limit::Window,
-    marks::MARKS_MAX,
     policy::ir::{
         APPROVAL_MS, APPROVAL_MS_MAX, APPROVERS_MAX, Approval, Asked, Check, SourceLocation, Step,
     },
     printable,
 };
+use proto_ledger::{limit::Window, marks::MARKS_MAX};
 use schemars::JsonSchema;
 use serde::Deserialize;
 

@@ -9,9 +9,9 @@ use super::{
 };
 use crate::{
     doc::{Any, Entries, Entry, Node, Spanned, Value, number_in},
-    limit::{Scale, Scope, Window},
     policy::ir::{Check, Dialect, Limit, Policy, SourceLocation, Step, Tool},
 };
+use proto_ledger::limit::{Scale, Scope, Window};
 use schemars::JsonSchema;
 use serde::Deserialize;
 

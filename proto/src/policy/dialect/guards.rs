@@ -6,7 +6,6 @@ use super::{
 };
 use crate::{
     doc::{Any, Entries, OneOrMany, Problem, ProblemKind, Spanned},
-    marks::{MARKS_MAX, is_mark_name},
     mask::{DataKind, Mask, MaskAction, MaskSide, NamedPattern},
     names::Glob,
     policy::{
@@ -14,6 +13,7 @@ use crate::{
         path::Segment,
     },
 };
+use proto_ledger::marks::{MARKS_MAX, is_mark_name};
 use schemars::JsonSchema;
 use serde::Deserialize;
 use std::sync::Arc;

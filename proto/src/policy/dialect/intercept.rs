@@ -9,12 +9,12 @@ use super::{
 };
 use crate::{
     doc::{Any, Entries, Spanned, shortened},
-    limit::{RefundOn, Scale, Scope, Window},
     policy::ir::{
         Amount, Check, Condition, Dialect, Limit, Policy, SourceLocation, Step, Subject, Test,
         Tool, Unlisted,
     },
 };
+use proto_ledger::limit::{RefundOn, Scale, Scope, Window};
 use schemars::JsonSchema;
 use serde::Deserialize;
 

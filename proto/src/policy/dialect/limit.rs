@@ -3,8 +3,10 @@
 use super::Diagnostics;
 use crate::{
     doc::{Any, Spanned, number_in, shortened},
-    limit::{Kind, OnUnreachable, RefundOn, Scale, Scope, Window},
     policy::ir::{Amount, Check, KEYS_MAX, Limit, Step},
+};
+use proto_ledger::{
+    limit::{Kind, OnUnreachable, RefundOn, Scale, Scope, Window},
     time::unit_suffix,
 };
 

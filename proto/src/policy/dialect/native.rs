@@ -15,8 +15,6 @@ use super::{
 };
 use crate::{
     doc::{Any, Entries, Spanned},
-    limit::Window,
-    marks::{LAST_MS_MAX, MARKS_MAX},
     policy::{
         ir::{
             self, Check, DeclaredRisk, Dialect, Guards, Hidden, Policy, SourceLocation, Step,
@@ -26,6 +24,10 @@ use crate::{
     },
 };
 use limits::LimitIn;
+use proto_ledger::{
+    limit::Window,
+    marks::{LAST_MS_MAX, MARKS_MAX},
+};
 use schemars::JsonSchema;
 use serde::Deserialize;
 

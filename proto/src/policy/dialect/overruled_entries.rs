@@ -4,7 +4,6 @@
 use super::Diagnostics;
 use crate::{
     doc::{Problem, ProblemKind},
-    limit::{Kind, Scope, Window},
     names::Glob,
     policy::{
         entries::{exception_line, in_force},
@@ -13,6 +12,7 @@ use crate::{
         strictness::{is_as_strict, json},
     },
 };
+use proto_ledger::limit::{Kind, Scope, Window};
 
 /// Most pairs of an entry and a pattern that are compared.
 const PAIRS_MAX: usize = 250_000;

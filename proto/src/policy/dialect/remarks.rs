@@ -1,15 +1,15 @@
 //! Warnings, notes and void rules of the parts of a policy that could be read.
 
 use super::{Diagnostics, Dialect, below};
-use crate::names::{Glob, Names, PAIRS_MAX};
 use crate::{
     doc::suggest,
-    limit::{Kind, Scope},
+    names::{Glob, Names, PAIRS_MAX},
     policy::{
         ir::{Check, Policy, Step, Subject, TargetKind, Test, Unlisted},
         path::{Path, Segment},
     },
 };
+use proto_ledger::limit::{Kind, Scope};
 use std::collections::{HashMap, HashSet};
 
 pub(super) fn add(policy: &Policy, diagnostics: &mut Diagnostics) {

@@ -4,11 +4,8 @@ use super::{
     Diagnostics, below,
     guards::{NamesIn, SidesIn, check_count, names, sides},
 };
-use crate::{
-    doc::Spanned,
-    marks::{MARKS_MAX, is_mark_name},
-    policy::ir::Scan,
-};
+use crate::{doc::Spanned, policy::ir::Scan};
+use proto_ledger::marks::{MARKS_MAX, is_mark_name};
 use schemars::JsonSchema;
 use serde::Deserialize;
 use std::sync::Arc;

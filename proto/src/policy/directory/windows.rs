@@ -305,7 +305,7 @@ mod tests {
         let mut verdicts = [0, 0];
         for seed in 0..20_000 {
             let mut state = seed;
-            let mut below = |count: usize| crate::rng::next(&mut state) as usize % count;
+            let mut below = |count: usize| proto_ledger::rng::next(&mut state) as usize % count;
             let mut path = String::from("C:");
             for _ in 0..=below(5) {
                 path = path + ["\\", "/"][below(2)] + names[below(names.len())];

@@ -1,12 +1,14 @@
 //! What changes when one policy replaces another.
 
 use super::{Loaded, PolicyChange, PolicyPart};
-use crate::names::Names;
-use crate::policy::ir::{self, Limit, Step, TargetKind};
 use crate::{
-    limit::{Kind, Scale, Window},
-    policy::text,
+    names::Names,
+    policy::{
+        ir::{self, Limit, Step, TargetKind},
+        text,
+    },
 };
+use proto_ledger::limit::{Kind, Scale, Window};
 use std::{
     cell::Cell,
     collections::{BTreeMap, BTreeSet},
@@ -236,7 +238,8 @@ fn whole(old: &ir::Policy, new: &ir::Policy) -> Vec<Change> {
         )
     };
     let both = [old, new];
-    let marks_last_ms = both.map(|policy| policy.marks_last_ms.unwrap_or(crate::marks::LAST_MS));
+    let marks_last_ms =
+        both.map(|policy| policy.marks_last_ms.unwrap_or(proto_ledger::marks::LAST_MS));
     let facts = [
         ("dialect", both.map(dialect), is_loose(new)),
         (

@@ -2,12 +2,12 @@
 
 use crate::{
     doc::Pos,
-    limit::{Kind, Limit},
     policy::{
         BASELINE_RULE, BUDGET_RULE, Code, Denial, Loaded, POSTURE_RULE, Question, Target, Verdict,
         ir, text,
     },
 };
+use proto_ledger::limit::{Kind, Limit};
 use std::fmt::Write;
 
 /// The code of a report about a call that a posture decides by a definition which was not given.
@@ -140,7 +140,7 @@ fn place(loaded: &Loaded, rule: &str) -> Pos {
         .unwrap_or(start)
 }
 
-fn charge_text(charge: &crate::limit::Charge<'_>) -> String {
+fn charge_text(charge: &proto_ledger::limit::Charge<'_>) -> String {
     let limit: &Limit = charge.limit;
     let amount = limit.scale.show(charge.amount);
     let key = charge

@@ -1,13 +1,13 @@
 //! Calls written as text, and counters that do what a limiter does.
 
 use proto::{
-    limit::{Charge, CounterKey, HashKey, Kind, Limit},
     policy::{
         self, Denial, Keys, Loaded, Policy, Rating, ToolCall, Usage, Verdict, compile::Site,
         report::CallReport,
     },
     trial::{Circumstances, Trial, trial},
 };
+use proto_ledger::limit::{Charge, CounterKey, HashKey, Kind, Limit};
 use std::collections::{HashMap, HashSet};
 
 pub const SITE: Site<'static> = Site {

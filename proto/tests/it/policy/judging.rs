@@ -3,11 +3,13 @@
 use super::calls::{Fake, SITE, compile};
 use proptest::prelude::*;
 use proto::{
-    id::RequestId,
-    limit::{HashKey, OnUnreachable, Scope},
     mcp::Era,
     policy::{self, ArgumentTypes, Code, Denial, Policy, ToolCall, Verdict, compile::Site},
     scan::Value,
+};
+use proto_ledger::{
+    id::RequestId,
+    limit::{HashKey, OnUnreachable, Scope},
 };
 use std::{collections::HashSet, sync::LazyLock};
 

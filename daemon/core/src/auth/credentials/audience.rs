@@ -4,7 +4,7 @@
 //! `audience` it issues a token for every service at which the person has a role. The server that
 //! got such a token could call all of those in that person's name.
 
-use crate::base::view::{HttpTarget, OAuthMode, View};
+use daemon_base::view::{HttpTarget, OAuthMode, View};
 use proto::identity::Jwt;
 
 /// Another server, and the audience by which a token names it.

@@ -10,10 +10,10 @@ use super::{
     tokens::{advice, is_about_client},
     vault,
 };
-use crate::{
-    auth::oauth::{OFFLINE, Parameters, is_same, random_text},
-    base::view::{Hidden, OAuth},
+use crate::auth::oauth::{OFFLINE, Parameters, is_same, random_text};
+use daemon_base::{
     net::fetch::Fetcher,
+    view::{Hidden, OAuth},
 };
 use std::time::Duration;
 use url::form_urlencoded;

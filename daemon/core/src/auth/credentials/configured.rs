@@ -8,13 +8,11 @@ use super::{
     discovery::{self, Provider},
     record::{Record, Terms},
 };
-use crate::{
-    auth::oauth::{OFFLINE, metadata::is_same_issuer},
-    base::{
-        hash::fingerprint,
-        view::{HttpTarget, OAuth, OAuthMode},
-    },
+use crate::auth::oauth::{OFFLINE, metadata::is_same_issuer};
+use daemon_base::{
+    hash::fingerprint,
     net::fetch::Fetcher,
+    view::{HttpTarget, OAuth, OAuthMode},
 };
 
 /// The basis of scopes that the authorization server has refused since. No configuration has it.

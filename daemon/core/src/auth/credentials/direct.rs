@@ -6,10 +6,10 @@ use super::{
     discovery,
     tokens::{Client, Tokens},
 };
-use crate::{
-    auth::oauth::Parameters,
-    base::view::{HttpTarget, OAuth},
+use crate::auth::oauth::Parameters;
+use daemon_base::{
     net::fetch::Fetcher,
+    view::{HttpTarget, OAuth},
 };
 
 /// A token for the gateway's client credentials, and the scopes that were asked for.

@@ -6,19 +6,17 @@ use super::{
     record::Terms,
     tokens::Client,
 };
-use crate::{
-    auth::oauth::{
-        Habits, Metadata,
-        metadata::{FirstDocument, NoDocument, is_same_issuer, search},
-    },
-    base::{
-        bounds::Bounds,
-        view::{HttpTarget, OAuth, OAuthMode},
-    },
+use crate::auth::oauth::{
+    Habits, Metadata,
+    metadata::{FirstDocument, NoDocument, is_same_issuer, search},
+};
+use daemon_base::{
+    bounds::Bounds,
     net::{
         fetch::{Fetcher, Request},
         http_client::HttpClient,
     },
+    view::{HttpTarget, OAuth, OAuthMode},
 };
 use proto::http1::FieldName;
 use serde_json::Value;

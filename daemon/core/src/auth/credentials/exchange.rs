@@ -16,14 +16,12 @@ use super::{
     record::Terms,
     tokens::{Client, NoToken, Tokens},
 };
-use crate::{
-    auth::{
-        identity::Provider,
-        oauth::{Habits, JWT_BEARER, Parameters, TOKEN_EXCHANGE, TokenKind},
-        own_tokens::{NoSubject, OwnTokens, SubjectToken},
-    },
-    base::view::{Account, Hidden, HttpTarget, Identity, Issuer, OAuth, OAuthMode, View},
+use crate::auth::{
+    identity::Provider,
+    oauth::{Habits, JWT_BEARER, Parameters, TOKEN_EXCHANGE, TokenKind},
+    own_tokens::{NoSubject, OwnTokens, SubjectToken},
 };
+use daemon_base::view::{Account, Hidden, HttpTarget, Identity, Issuer, OAuth, OAuthMode, View};
 use proto::identity::quoted;
 use std::sync::Arc;
 

@@ -17,15 +17,14 @@ use super::{
     record::{Assertion, Connection, Record, Retries, Terms},
     tokens::{Client, Tokens},
 };
-use crate::{
-    auth::oauth::{JWT_BEARER, Parameters, metadata::is_same_issuer, renewals},
-    base::{
-        clock,
-        view::{Account, Hidden, HttpTarget, OAuth, SignInTag},
-    },
+use crate::auth::oauth::{JWT_BEARER, Parameters, metadata::is_same_issuer, renewals};
+use daemon_base::{
+    clock,
     net::fetch::Fetcher,
+    view::{Account, Hidden, HttpTarget, OAuth, SignInTag},
 };
-use proto::{identity::Jwt, time::rfc3339};
+use proto::identity::Jwt;
+use proto_ledger::time::rfc3339;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 

@@ -41,13 +41,12 @@ pub use store::{SHARED, open_stored};
 
 use crate::{
     auth::own_tokens::OwnTokens,
-    base::{
-        clock,
-        view::{Account, ActiveView, Hidden, HttpTarget, OAuthMode, ServerAuth},
-    },
-    lock,
-    net::fetch::in_background,
     state::{peers::Peers, storage::Storage},
+};
+use daemon_base::{
+    clock, lock,
+    net::fetch::in_background,
+    view::{Account, ActiveView, Hidden, HttpTarget, OAuthMode, ServerAuth},
 };
 use dashmap::DashMap;
 use std::{
@@ -89,7 +88,7 @@ pub enum Problem {
     ProviderDown(String),
     #[error("{0}")]
     Failed(String),
-    #[error("{}", crate::base::view::NO_VAULT_KEY)]
+    #[error("{}", daemon_base::view::NO_VAULT_KEY)]
     NoVaultKey,
 }
 

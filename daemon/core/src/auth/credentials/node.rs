@@ -8,13 +8,13 @@ use super::{
     record::{self, Record},
     registration, vault,
 };
-use crate::{
-    auth::oauth::is_same,
-    base::view::{Hidden, HttpTarget, OAuthMode, View},
-    net::fetch::Fetcher,
-};
+use crate::auth::oauth::is_same;
 use aws_lc_rs::hmac;
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
+use daemon_base::{
+    net::fetch::Fetcher,
+    view::{Hidden, HttpTarget, OAuthMode, View},
+};
 use proto::{
     admin::connections::{ConnectLink, ConnectionState},
     identity::Claims,

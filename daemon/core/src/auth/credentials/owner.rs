@@ -5,7 +5,7 @@ use super::{
     record::{GrantEnd, Record},
     store::Place,
 };
-use crate::base::view::HttpTarget;
+use daemon_base::view::HttpTarget;
 use proto::grant::TokenHash;
 
 const GRANT_TOKENS_MAX: usize = 16;

@@ -13,16 +13,17 @@ use super::{
     person_holder, registration,
     visitor::{Visitor, Visitors},
 };
-use crate::{
-    auth::{
-        html::{self, PORTAL, SIGN_IN, redirect, reply as page},
-        identity::{Arrival, ConnectionChange, Identities, SignIn, SignInError, Visit},
-        oauth::is_same,
-    },
-    base::view::{Hidden, HttpTarget, OAuthMode, ServerAuth, View},
-    net::http_io::Response,
+use crate::auth::{
+    html::{self, PORTAL, SIGN_IN, redirect, reply as page},
+    identity::{Arrival, ConnectionChange, Identities, SignIn, Visit},
+    oauth::is_same,
 };
 use bytes::Bytes;
+use daemon_base::{
+    net::http_io::Response,
+    sign_in::SignInError,
+    view::{Hidden, HttpTarget, OAuthMode, ServerAuth, View},
+};
 use http::{Method, StatusCode};
 use maud::html;
 use proto::http1::FieldName;

@@ -9,8 +9,8 @@
 //! must be safe to lose.
 
 use super::tokens::{Client, Tokens};
-pub(super) use crate::base::seal::vault::{VERSION, open, seal};
-use crate::base::view::Hidden;
+pub(super) use daemon_base::seal::vault::{VERSION, open, seal};
+use daemon_base::view::Hidden;
 use proto::identity::Claims;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;

@@ -8,9 +8,9 @@ use super::{
     store::Place,
     tokens::{Client, refusal, text},
 };
-use crate::{
-    base::view::{OAuth, Zone},
+use daemon_base::{
     net::fetch::{self, Fetcher, is_loopback, zone_of},
+    view::{OAuth, Zone},
 };
 use serde_json::{Value, json};
 use url::Url;

@@ -6,13 +6,10 @@ use super::{
     connection_holder, discovery, holder, is_recent,
     record::Record,
 };
-use crate::{
-    base::{
-        clock,
-        view::{HttpTarget, OAuth, OAuthMode},
-    },
-    lock,
+use daemon_base::{
+    clock, lock,
     net::fetch::Fetcher,
+    view::{HttpTarget, OAuth, OAuthMode},
 };
 use http::StatusCode;
 use std::sync::Arc;

@@ -13,14 +13,12 @@ use super::{
     store::Place,
     tokens::{NoToken, Tokens},
 };
-use crate::{
-    auth::oauth::renewals::{self, RENEWAL_WAIT},
-    base::{
-        clock,
-        tasks::spawn_local,
-        view::{Hidden, OAuth},
-    },
+use crate::auth::oauth::renewals::{self, RENEWAL_WAIT};
+use daemon_base::{
+    clock,
     net::fetch::Fetcher,
+    tasks::spawn_local,
+    view::{Hidden, OAuth},
 };
 use std::time::Duration;
 use tokio::time::{sleep, timeout};

@@ -6,13 +6,11 @@ use super::{
     store::CLIENT,
     vault::split_key,
 };
-use crate::{
-    auth::oauth::Parameters,
-    base::{
-        clock,
-        view::{HttpTarget, OAuth},
-    },
+use crate::auth::oauth::Parameters;
+use daemon_base::{
+    clock,
     net::fetch::Fetcher,
+    view::{HttpTarget, OAuth},
 };
 use futures_util::future::join_all;
 use std::sync::Arc;
@@ -67,7 +65,7 @@ pub(super) async fn tokens(target: &HttpTarget, connection: Connection) -> bool 
     .await;
     replies.into_iter().all(|reply| {
         reply.is_ok_and(|reply| {
-            reply.status.is_success() && crate::net::fetch::json(&reply)["error"].is_null()
+            reply.status.is_success() && daemon_base::net::fetch::json(&reply)["error"].is_null()
         })
     })
 }

@@ -8,10 +8,7 @@ use super::{
     stand_in::Invitation,
     user::{Browser, UserSignIn},
 };
-use crate::{
-    base::{clock, logs::tell_user, tasks::spawn_local, view::HttpTarget},
-    lock,
-};
+use daemon_base::{clock, lock, logs::tell_user, tasks::spawn_local, view::HttpTarget};
 use std::{
     sync::{Arc, Mutex},
     time::Duration,

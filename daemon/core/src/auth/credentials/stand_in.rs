@@ -68,7 +68,7 @@ impl Invitation {
                 mcp::result(id, asking.to_string())
             }
             (_, Some(url), Era::Legacy) => {
-                let name = crate::base::clock::request_id().to_string();
+                let name = daemon_base::clock::request_id().to_string();
                 let one = json!({ "mode": "url", "elicitationId": name, "url": url, "message": self.message });
                 let data = json!({ "elicitations": [one] }).to_string();
                 mcp::error(

@@ -6,18 +6,16 @@ use super::{
     record::{self, GrantEnd, Record, VERSION},
     tokens::Client,
 };
-use crate::{
-    base::{
-        clock, file,
-        hash::{fingerprint, sha256},
-        state_file::{make_private, wait_for_lock},
-        view::{ActiveView, Hidden, HttpTarget},
-    },
-    state::storage::{Operation, Storage, StorageError},
-};
+use crate::state::storage::{Operation, Storage, StorageError};
 use cluster::handle::Handle;
-use platform::atomic_file;
-use proto::vault::{Change, Query, Refusal, VALUE_BYTES_MAX};
+use cluster_platform::atomic_file;
+use daemon_base::{
+    clock, file,
+    hash::{fingerprint, sha256},
+    state_file::{make_private, wait_for_lock},
+    view::{ActiveView, Hidden, HttpTarget},
+};
+use proto_ledger::vault::{Change, Query, Refusal, VALUE_BYTES_MAX};
 use serde_json::Value;
 use std::{
     fs, io,
@@ -365,7 +363,7 @@ impl Operation for ReplaceRecord {
 
     fn in_directory(self, directory: &Path) -> io::Result<Option<u64>> {
         make_private(directory)?;
-        let _lock = wait_for_lock(platform::sys::directory_lock(directory)?)?;
+        let _lock = wait_for_lock(cluster_platform::sys::directory_lock(directory)?)?;
         let path = directory.join(self.name.file);
         if read_file(&path)?.map_or(0, |(_, version)| version) != self.version {
             return Ok(None);

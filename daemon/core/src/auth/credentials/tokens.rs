@@ -1,18 +1,18 @@
 //! Asks a token endpoint for tokens, and reads what its refusals mean.
 
 use super::record::Terms;
-use crate::{
-    auth::oauth::{
-        ClientCredentials, ClientProof, GRANTED_BYTES_MAX, Habits, Metadata, Parameters, Refresh,
-        scope_of_refresh,
-    },
-    base::view::{AssertionAudience, Hidden, OAuth, SecretMethod},
+use crate::auth::oauth::{
+    ClientCredentials, ClientProof, GRANTED_BYTES_MAX, Habits, Metadata, Parameters, Refresh,
+    scope_of_refresh,
+};
+use bytes::Bytes;
+use daemon_base::{
     net::{
         fetch::{self, Fetcher},
         http_io::Response,
     },
+    view::{AssertionAudience, Hidden, OAuth, SecretMethod},
 };
-use bytes::Bytes;
 use http::StatusCode;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;

@@ -5,18 +5,16 @@ use super::{
     authorize::{self, Callback, LINK_LIFE, parameter},
     record::Pending,
 };
-use crate::{
-    auth::{
-        html,
-        oauth::{is_same, random_text},
-    },
-    base::{
-        logs::tell_user,
-        state_file::{make_private, private},
-        sys::programs,
-        view::{HttpTarget, OAuth, OAuthMode, Server, ServerAuth},
-    },
+use crate::auth::{
+    html,
+    oauth::{is_same, random_text},
+};
+use daemon_base::{
     lock,
+    logs::tell_user,
+    state_file::{make_private, private},
+    sys::programs,
+    view::{HttpTarget, OAuth, OAuthMode, Server, ServerAuth},
 };
 use futures_util::{StreamExt as _, stream::FuturesUnordered};
 use http::header::AUTHORIZATION;

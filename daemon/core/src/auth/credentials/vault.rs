@@ -6,13 +6,13 @@ use super::{
     renew::NOT_RENEWABLE,
     store::{CLIENT, open_stored, unanswered},
 };
-use crate::base::view::{HttpTarget, OAuth, OAuthMode, View};
+use daemon_base::view::{HttpTarget, OAuth, OAuthMode, View};
 use futures_util::future::join_all;
 use proto::{
     admin::connections::{Connection, ConnectionState, VaultCounts, VaultPage},
     identity::Claims,
-    vault::{Change, Query, Record as SealedRecord},
 };
+use proto_ledger::vault::{Change, Query, Record as SealedRecord};
 use std::collections::HashSet;
 
 /// Most records of one page of a survey, and most that are written at once.

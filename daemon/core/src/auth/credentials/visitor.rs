@@ -2,16 +2,14 @@
 //! browser keeps it in a sealed cookie. What they may use follows from their record.
 
 use super::{Credentials, Problem, authorize::LINK_LIFE};
-use crate::{
-    auth::{
-        identity::{Identities, Visit},
-        oauth::random_text,
-    },
-    base::{
-        clock,
-        hash::fingerprint,
-        view::{AccessDenied, Identity, SignInTag, View},
-    },
+use crate::auth::{
+    identity::{Identities, Visit},
+    oauth::random_text,
+};
+use daemon_base::{
+    clock,
+    hash::fingerprint,
+    view::{AccessDenied, Identity, SignInTag, View},
 };
 use proto::identity::Claims;
 use serde::{Deserialize, Serialize};

@@ -6,20 +6,18 @@
 //! ```
 
 use super::{Identities, TokenError};
-use crate::{
-    base::{
-        hash::fingerprint,
-        seal::{secret::SecretKeys, vault},
-        view::{Auth, Hidden, Identity, Issuer, SignInTag},
-    },
-    lock,
-};
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
+use daemon_base::{
+    hash::fingerprint,
+    lock,
+    seal::{secret::SecretKeys, vault},
+    view::{Auth, Hidden, Identity, Issuer, SignInTag},
+};
 use proto::{
     identity::{Accepted, Claims, Refusal},
     oauth::ACCESS_PREFIX,
-    time::rfc3339,
 };
+use proto_ledger::time::rfc3339;
 use serde::{Deserialize, Serialize};
 use std::{
     collections::HashMap,
@@ -94,7 +92,7 @@ impl TokenKeys {
         let data_dir = self
             .data_dir
             .as_ref()
-            .ok_or(crate::base::view::NO_VAULT_KEY)?;
+            .ok_or(daemon_base::view::NO_VAULT_KEY)?;
         let key = SecretKeys::new(&auth.vault_keys, data_dir).first();
         let key = key.map_err(|error| {
             format!("secrets.key in the data directory cannot be used: {error}")

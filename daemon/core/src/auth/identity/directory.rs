@@ -5,15 +5,12 @@
 //! call.
 
 use super::record::{Listed, Sighting};
-use crate::{
-    base::{
-        clock,
-        view::{Auth, split_grant_id},
-    },
-    lock,
-    state::storage::for_each_record,
-};
+use crate::state::storage::for_each_record;
 use cluster::handle::{Error, Handle};
+use daemon_base::{
+    clock, lock,
+    view::{Auth, split_grant_id},
+};
 use futures_util::{StreamExt as _, stream};
 use proto::{
     admin::{
@@ -21,8 +18,8 @@ use proto::{
         connections::{VaultCounts, VaultPage},
     },
     identity::{Claims, PersonName},
-    vault::{Change, Query, Record, Refusal},
 };
+use proto_ledger::vault::{Change, Query, Record, Refusal};
 use std::{
     collections::HashMap,
     sync::{Mutex, OnceLock},

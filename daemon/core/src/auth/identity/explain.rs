@@ -1,7 +1,7 @@
 //! Says step by step what becomes of a token, with the checks that a request gets.
 
 use super::{Base, Identities, TokenError, endpoint_path, resource::is_endpoint};
-use crate::base::{
+use daemon_base::{
     hash::hash_token,
     view::{ALL_SERVERS, AccessDenied, Credential, Grant, Identity, View},
 };
@@ -11,8 +11,8 @@ use proto::{
     identity::{Claims, Fit, LEEWAY_MS, Resource, is_bearer_token, quoted},
     oauth::ACCESS_PREFIX,
     printable,
-    time::rfc3339,
 };
+use proto_ledger::time::rfc3339;
 use url::{Position, Url};
 
 /// Most grants of which it is said why they do not match.

@@ -72,7 +72,7 @@ impl ProviderHealth {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::base::clock;
+    use daemon_base::clock;
 
     #[test]
     fn a_failure_lasts_until_its_own_kind_succeeds_or_is_no_longer_asked_for() {

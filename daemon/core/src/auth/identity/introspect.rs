@@ -1,15 +1,13 @@
 //! Tokens that are no JWT: their issuer is asked what they say (RFC 7662).
 
 use super::{TokenError, provider::Provider};
-use crate::{
-    base::{
-        clock,
-        hash::hash_token,
-        permit::Permits,
-        tasks::spawn,
-        view::{Identity, Issuer},
-    },
+use daemon_base::{
+    clock,
+    hash::hash_token,
     lock,
+    permit::Permits,
+    tasks::spawn,
+    view::{Identity, Issuer},
 };
 use http::StatusCode;
 use proto::{
@@ -176,7 +174,7 @@ async fn question(provider: &Arc<Provider>, token: &str) -> Answer {
     {
         claims.set(&issuer.subject, &client);
     }
-    claims.accept(&issuer.subject, crate::base::clock::now().unix_ms)?;
+    claims.accept(&issuer.subject, daemon_base::clock::now().unix_ms)?;
     Ok(claims)
 }
 

@@ -6,15 +6,13 @@ use super::{
     provider::Provider,
     strangers::Strangers,
 };
-use crate::{
-    auth::oauth::{Habits, Metadata, OFFLINE, Parameters},
-    base::{
-        permit::Permits,
-        view::{Issuer, OAuthClient},
-    },
-    net::{fetch::retry_after, http_io::Response},
-};
+use crate::auth::oauth::{Habits, Metadata, OFFLINE, Parameters};
 use bytes::Bytes;
+use daemon_base::{
+    net::{fetch::retry_after, http_io::Response},
+    permit::Permits,
+    view::{Issuer, OAuthClient},
+};
 use http::{Method, StatusCode};
 use proto::{http1::FieldName, oauth::Form};
 use serde_json::{Map, Value, json};

@@ -28,14 +28,14 @@ mod tokens;
 mod vouching;
 
 pub use crate::auth::oauth::Metadata;
-pub use crate::base::view::{Identity, Person};
 pub use access_token::AccessToken;
+pub use daemon_base::view::{Identity, Person};
 pub use directory::Directory;
 pub use page::{ConnectionChange, PAGE_BODY_BYTES_MAX, Visit};
 pub use people::is_found;
 pub use record::{DashboardSession, Listed, Sighting};
 pub use resource::{Base, challenge, endpoint_path};
-pub use sign_in::{Arrival, Departure, SignIn, SignInError};
+pub use sign_in::{Arrival, SignIn};
 pub(super) use {
     lend::has_path as is_authorization_server_path,
     provider::Provider,
@@ -46,25 +46,22 @@ pub(super) use {
     vouching::{ClaimSources, Issued, Occasion, VouchError},
 };
 
-use crate::{
-    base::{
-        attempts::Attempts,
-        clock,
-        hash::{hash_token, sha256},
-        seal::Sealer,
-        view::{Auth, Issuer, SignInTag, View},
-    },
+use bytes::Bytes;
+use daemon_base::{
+    attempts::Attempts,
+    clock,
+    hash::{hash_token, sha256},
     lock,
     net::http_io::Response,
+    seal::Sealer,
+    view::{Auth, Issuer, SignInTag, View},
 };
-use bytes::Bytes;
 use proto::{
     admin::people::IssuerStatus,
-    id::GrantId,
     identity::{Accepted, Claims, Jwt, PersonName, Refusal, quoted},
-    limit::HashKey,
     oauth::ACCESS_PREFIX,
 };
+use proto_ledger::{id::GrantId, limit::HashKey};
 use std::{
     collections::HashMap,
     net::IpAddr,

@@ -1,10 +1,7 @@
 //! Requests for paths outside `/mcp`, and their replies. `downstream/pages.rs` says which module serves which path.
 
-use crate::{
-    base::{clock, view::Identity},
-    net::http_io::Response,
-};
 use bytes::Bytes;
+use daemon_base::{clock, net::http_io::Response, view::Identity};
 use http::{Method, StatusCode};
 use proto::{
     audit::Operation,

@@ -62,7 +62,7 @@ impl FetchPauses {
 #[cfg(test)]
 mod tests {
     use super::{Cause::*, Fetch::*, *};
-    use crate::base::clock;
+    use daemon_base::clock;
 
     /// The fetches that these tokens cause, each with its second.
     fn fetches(tokens: &[(u64, Cause)]) -> Vec<(u64, Fetch)> {

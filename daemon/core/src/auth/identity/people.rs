@@ -1,10 +1,13 @@
 //! The people who have called this node lately.
 
-use crate::base::view::{Identity, View};
+use daemon_base::view::{Identity, View};
 use dashmap::DashMap;
 use foldhash::fast::RandomState;
-use proto::identity::{Claims, PersonName};
-use proto::{admin::people::Person, id::GrantId, time::rfc3339};
+use proto::{
+    admin::people::Person,
+    identity::{Claims, PersonName},
+};
+use proto_ledger::{id::GrantId, time::rfc3339};
 use std::sync::{Arc, Weak};
 
 /// Most people who are remembered. Beyond it, the tenth that has been away longest is forgotten.

@@ -8,20 +8,17 @@ use super::{
     pauses::{Cause, Fetch, FetchPauses, QUIET},
     stored::Stored,
 };
-use crate::{
-    auth::oauth::{
-        Metadata,
-        metadata::{FirstDocument, NoDocument},
-    },
-    base::{
-        clock,
-        tasks::spawn,
-        view::{Issuer, KeySource},
-    },
-    lock,
-    net::{fetch::Fetcher, http_io::Response},
+use crate::auth::oauth::{
+    Metadata,
+    metadata::{FirstDocument, NoDocument},
 };
 use bytes::Bytes;
+use daemon_base::{
+    clock, lock,
+    net::{fetch::Fetcher, http_io::Response},
+    tasks::spawn,
+    view::{Issuer, KeySource},
+};
 use http::StatusCode;
 use proto::{
     admin::people::IssuerStatus,

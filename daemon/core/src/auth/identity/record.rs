@@ -6,11 +6,11 @@
 //! key.
 
 use super::person_key;
-use crate::base::{
+use base64::{Engine as _, engine::general_purpose::STANDARD};
+use daemon_base::{
     seal::vault,
     view::{Auth, Identity, SignInTag, View},
 };
-use base64::{Engine as _, engine::general_purpose::STANDARD};
 use flate2::{
     Compression,
     read::{DeflateDecoder, DeflateEncoder},

@@ -10,22 +10,19 @@ use super::{
     health::Purpose,
     provider::{Provider, RENEWAL},
 };
-use crate::{
-    auth::oauth::{
-        ClientCredentials, ClientProof, Metadata, Parameters, Refresh,
-        metadata::{FirstDocument, NoDocument, is_same_issuer},
-    },
-    base::{
-        clock,
-        view::{KeySource, OAuthClient},
-    },
-    lock,
+use crate::auth::oauth::{
+    ClientCredentials, ClientProof, Metadata, Parameters, Refresh,
+    metadata::{FirstDocument, NoDocument, is_same_issuer},
+};
+use bytes::Bytes;
+use daemon_base::{
+    clock, lock,
     net::{
         fetch::{self, Fetcher},
         http_io::Response,
     },
+    view::{KeySource, OAuthClient},
 };
-use bytes::Bytes;
 use proto::{http1::FieldName, identity::quoted, oauth::is_lasting_refusal};
 use std::{sync::Arc, time::Duration};
 

@@ -1,11 +1,11 @@
 //! The gateway as a protected resource: its URL, its metadata (RFC 9728) and its challenges (RFC 6750 §3).
 
 use super::page::{Visit, json, only};
-use crate::{
-    base::view::{ALL_SERVERS, Auth, KeySource, View, is_name},
-    net::http_io::Response,
-};
 use bytes::Bytes;
+use daemon_base::{
+    net::http_io::Response,
+    view::{ALL_SERVERS, Auth, KeySource, View, is_name},
+};
 use http::{Method, StatusCode, uri::Authority};
 use std::{net::IpAddr, sync::Arc};
 

@@ -8,17 +8,16 @@ use super::{
     provider::Provider,
     vouching::{ClaimSources, Issued, Occasion, VouchError},
 };
-use crate::{
-    auth::oauth::{Habits, Metadata, OFFLINE, Parameters, may_concern_scope},
-    base::{
-        clock,
-        hash::sha256,
-        permit::Permits,
-        view::{Identity, OAuthClient, View},
-    },
-    lock,
-};
+use crate::auth::oauth::{Habits, Metadata, OFFLINE, Parameters, may_concern_scope};
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
+use daemon_base::{
+    clock,
+    hash::sha256,
+    lock,
+    permit::Permits,
+    sign_in::{Departure, SignInError},
+    view::{Identity, OAuthClient, View},
+};
 use proto::{identity::quoted, oauth::Form};
 use serde_json::Value;
 use std::{
@@ -41,9 +40,6 @@ const OPEN_MAX: usize = 64;
 /// groups.
 const USUAL_SCOPES: [&str; 3] = ["profile", "email", "groups"];
 
-const NAME_SCOPES: &str =
-    ". The gateway's operator can list the scopes to ask for in `auth.oauth_params.scope`";
-
 type Seed = [u8; SEED_BYTES];
 
 /// Sign-ins that return to one URL.
@@ -64,14 +60,6 @@ pub(in crate::auth) struct Lasting<'a> {
     pub is_offline_refused: bool,
     /// The `claims` with which the provider has refused an exchange of this person.
     pub claims: Option<&'a str>,
-}
-
-/// Where to send the browser, with 303.
-#[derive(Debug)]
-pub struct Departure {
-    pub location: String,
-    /// The value of a `Set-Cookie` header.
-    pub set_cookie: String,
 }
 
 /// What the provider has issued for a code.
@@ -96,55 +84,6 @@ pub struct Arrival {
     pub carried: String,
     /// The value of a `Set-Cookie` header that removes the cookie of [`Departure`].
     pub set_cookie: String,
-}
-
-/// Each is a sentence that the person may read. Text of strangers in it is printable, and not escaped for HTML.
-#[derive(Debug, thiserror::Error)]
-pub enum SignInError {
-    #[error(
-        "Sign-in is not set up: the gateway's configuration needs `auth` with `issuer` and `client_id`"
-    )]
-    NotConfigured,
-    #[error(
-        "This sign-in has ended, took over ten minutes, or began in another browser: begin again"
-    )]
-    Stale,
-    #[error("The sign-in was refused: {0}")]
-    Refused(String),
-    /// The provider has sent an error in the place of a code or of tokens. With `carried`, a
-    /// client's sign-in can ask again for less.
-    #[error("The sign-in was refused: the provider says {said}{}", if *may_concern_scope { NAME_SCOPES } else { "" })]
-    Declined {
-        said: String,
-        may_concern_scope: bool,
-        carried: String,
-    },
-    #[error("The identity provider cannot be asked now: {0}")]
-    Unavailable(String),
-    #[error("The gateway cannot store your sign-in now, so try again in a minute: {0}")]
-    Ledger(String),
-}
-
-impl SignInError {
-    fn declined(error: &str, description: &str, carried: String) -> Self {
-        let mut texts = [description, error].into_iter();
-        Self::Declined {
-            said: quoted(texts.find(|text| !text.is_empty()).unwrap_or("nothing")),
-            may_concern_scope: may_concern_scope(error, description)
-                || error == "invalid_request" && description.is_empty(),
-            carried,
-        }
-    }
-
-    /// That of the page which says so.
-    pub fn status(&self) -> http::StatusCode {
-        match self {
-            Self::NotConfigured | Self::Unavailable(_) | Self::Ledger(_) => {
-                http::StatusCode::SERVICE_UNAVAILABLE
-            }
-            Self::Stale | Self::Refused(_) | Self::Declined { .. } => http::StatusCode::FORBIDDEN,
-        }
-    }
 }
 
 impl From<VouchError> for SignInError {
@@ -340,7 +279,7 @@ impl<'a> SignIn<'a> {
         let Some(code) = answer.get("code") else {
             let [error, description] =
                 ["error", "error_description"].map(|name| answer.get(name).unwrap_or_default());
-            return Err(SignInError::declined(error, description, carried));
+            return Err(declined(error, description, carried));
         };
         let finished = &self.identities.finished;
         let busy = || SignInError::Unavailable("too many sign-ins wait for it".into());
@@ -403,9 +342,7 @@ impl<'a> SignIn<'a> {
         match (body["id_token"].as_str(), body["error"].as_str()) {
             (Some(_), _) if reply.status.is_success() => Ok(Issued::read(&body, asked_ms)),
             (_, Some("invalid_grant")) => Err(SignInError::Stale),
-            (_, Some(error @ "invalid_scope")) => {
-                Err(SignInError::declined(error, "", carried.to_owned()))
-            }
+            (_, Some(error @ "invalid_scope")) => Err(declined(error, "", carried.to_owned())),
             (_, Some(error)) => Err(SignInError::Refused(format!(
                 "the provider says {}: the gateway's operator must check `auth.client_id` and `auth.client_secret`",
                 quoted(error)
@@ -461,4 +398,14 @@ impl<'a> SignIn<'a> {
 
 fn derived(purpose: &str, seed: &Seed) -> String {
     URL_SAFE_NO_PAD.encode(sha256(&[purpose.as_bytes(), seed].concat()))
+}
+
+fn declined(error: &str, description: &str, carried: String) -> SignInError {
+    let mut texts = [description, error].into_iter();
+    SignInError::Declined {
+        said: quoted(texts.find(|text| !text.is_empty()).unwrap_or("nothing")),
+        may_concern_scope: may_concern_scope(error, description)
+            || error == "invalid_request" && description.is_empty(),
+        carried,
+    }
 }

@@ -1,12 +1,12 @@
 //! The last good keys and metadata of each issuer, in the data directory: a node that starts while a provider is down knows them.
 
 use super::Metadata;
-use crate::base::{
+use cluster_platform::atomic_file;
+use daemon_base::{
     file,
     hash::fingerprint,
     view::{Issuer, KeySource},
 };
-use platform::atomic_file;
 use serde::{Deserialize, Serialize};
 use std::{
     fs, io,

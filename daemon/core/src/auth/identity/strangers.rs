@@ -1,7 +1,7 @@
 //! Bounds the requests that anybody can have the gateway send to the provider.
 //! The provider's limit for the gateway would otherwise hit everybody's refreshes.
 
-use crate::base::{
+use daemon_base::{
     attempts::{Attempts, source},
     clock,
 };

@@ -1,6 +1,6 @@
 //! The tokens that this node has verified, by their hashes. One that is forgotten is only verified again.
 
-use crate::base::view::Identity;
+use daemon_base::view::Identity;
 use dashmap::DashMap;
 use foldhash::fast::RandomState;
 use proto::grant::TokenHash;

@@ -18,15 +18,13 @@ use super::{
     provider::Provider,
     requests::{complaint, is_refusal},
 };
-use crate::{
-    auth::oauth::Habits,
-    base::{
-        clock,
-        view::{Hidden, Identity, Issuer, OAuthClient, SignInTag, View},
-    },
-    net::{fetch, http_io::Response},
-};
+use crate::auth::oauth::Habits;
 use bytes::Bytes;
+use daemon_base::{
+    clock,
+    net::{fetch, http_io::Response},
+    view::{Hidden, Identity, Issuer, OAuthClient, SignInTag, View},
+};
 use proto::identity::{Accepted, Claims, Jwt, Refusal};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;

@@ -1,20 +1,20 @@
 //! A client posts a form to an authorization server, and proves who it is (RFC 6749 §2.3.1, RFC 7523 §2.2).
 
 use super::{Parameters, random_text};
-use crate::{
-    base::clock,
-    net::{
-        fetch::{self, Fetcher},
-        http_io::Response,
-        tls::jws::SigningKey,
-    },
-};
 use aws_lc_rs::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
 use base64::{
     Engine as _,
     engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD},
 };
 use bytes::Bytes;
+use daemon_base::{
+    clock,
+    net::{
+        fetch::{self, Fetcher},
+        http_io::Response,
+        tls::jws::SigningKey,
+    },
+};
 use rustls::pki_types::{CertificateDer, pem::PemObject as _};
 use serde_json::{Value, json};
 use url::form_urlencoded::byte_serialize;

@@ -1,6 +1,6 @@
 //! Where known providers depart from the specifications. A source of the form `owner/name#1` is an issue at GitHub.
 
-use crate::base::view::{AssertionAudience, KnownProvider};
+use daemon_base::view::{AssertionAudience, KnownProvider};
 use url::Url;
 
 /// One row of the table of providers.

@@ -1,7 +1,7 @@
 //! What an authorization server says about itself (RFC 8414), and the search for such documents.
 
-use crate::{
-    base::clock,
+use daemon_base::{
+    clock,
     net::fetch::{self, Fetcher},
 };
 use proto::identity::quoted;

@@ -14,8 +14,8 @@ pub use habits::Habits;
 pub use metadata::Metadata;
 pub use refresh::{GRANTED_BYTES_MAX, Refresh, may_concern_scope, scope_of_refresh};
 
-use crate::base::{clock, hash::sha256};
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
+use daemon_base::{clock, hash::sha256};
 use url::form_urlencoded::Serializer;
 
 /// The scope for a refresh token.

@@ -5,11 +5,11 @@
 //! scopes, and is sent once more without them if the server objects to the request itself.
 
 use super::{ClientCredentials, OFFLINE, Parameters};
-use crate::net::{
+use bytes::Bytes;
+use daemon_base::net::{
     fetch::{self, Fetcher},
     http_io::Response,
 };
-use bytes::Bytes;
 
 /// These ask for an ID token, its claims and a refresh token, and not for a right at some API.
 const OPENID_SCOPES: [&str; 4] = ["openid", "profile", "email", OFFLINE];

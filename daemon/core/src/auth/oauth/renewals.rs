@@ -1,6 +1,6 @@
 //! Keeps the process alive while it has spent a refresh token and not yet stored the next.
 
-use crate::base::{
+use daemon_base::{
     clock,
     permit::{Permit, Permits},
 };

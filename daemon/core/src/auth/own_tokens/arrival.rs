@@ -7,15 +7,14 @@ use super::{
     subjects::HeldTokens,
     trips::Pending,
 };
-use crate::{
-    auth::{
-        identity::{AccessToken, Arrival, Returned, Sighting, SignInError},
-        oauth::{random_text, scope_of_refresh},
-    },
-    base::{
-        clock,
-        view::{Hidden, Identity, View},
-    },
+use crate::auth::{
+    identity::{AccessToken, Arrival, Returned, Sighting},
+    oauth::{random_text, scope_of_refresh},
+};
+use daemon_base::{
+    clock,
+    sign_in::SignInError,
+    view::{Hidden, Identity, View},
 };
 use proto::{
     identity::{Claims, quoted},

@@ -9,18 +9,16 @@ use super::{
     exchange::{OPEN_MAX, tokens, unavailable},
     sign_ins::{Name, SignInRecord, VERSION},
 };
-use crate::{
-    auth::{
-        identity::{
-            AccessToken, ConnectionChange, Sighting, TokenError, is_endpoint, key_of,
-            page::{json, oauth_error},
-        },
-        oauth::random_text,
+use crate::auth::{
+    identity::{
+        AccessToken, ConnectionChange, Sighting, TokenError, is_endpoint, key_of,
+        page::{json, oauth_error},
     },
-    base::{
-        hash::{fingerprint, sha256},
-        view::{Hidden, Identity, SignInTag},
-    },
+    oauth::random_text,
+};
+use daemon_base::{
+    hash::{fingerprint, sha256},
+    view::{Hidden, Identity, SignInTag},
 };
 use http::StatusCode;
 use proto::{

@@ -17,7 +17,7 @@ use super::{
     OwnTokens,
     sign_ins::{Name, SignInRecord},
 };
-use crate::base::view::{Identity, View};
+use daemon_base::view::{Identity, View};
 use serde::{Deserialize, Serialize};
 
 /// How long an ended sign-in keeps its challenge at least. After that, the next sign-in meets the

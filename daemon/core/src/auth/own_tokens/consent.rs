@@ -7,14 +7,12 @@ use super::{
     Endpoint, Reply,
     trips::{ChallengeTrip, Pending},
 };
-use crate::{
-    auth::{
-        html,
-        identity::is_endpoint,
-        oauth::{is_same, random_text},
-    },
-    base::hash::fingerprint,
+use crate::auth::{
+    html,
+    identity::is_endpoint,
+    oauth::{is_same, random_text},
 };
+use daemon_base::hash::fingerprint;
 use http::StatusCode;
 use maud::html;
 use proto::{

@@ -1,10 +1,6 @@
 //! The metadata documents that `auth.clients` lists. No other URL is ever fetched.
 
-use crate::{
-    base::{clock, view::Issuer},
-    lock,
-    net::fetch::Fetcher,
-};
+use daemon_base::{clock, lock, net::fetch::Fetcher, view::Issuer};
 use proto::oauth::Client;
 use std::{
     collections::HashMap,

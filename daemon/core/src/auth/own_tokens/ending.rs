@@ -8,13 +8,11 @@ use super::{
     shared_token::shares_token,
     sign_ins::{Name, SignInRecord, unanswered},
 };
-use crate::{
-    auth::identity::Listed,
-    base::view::{DASHBOARD_SESSION_S, End, SignInTag, View},
-};
+use crate::auth::identity::Listed;
 use cluster::{handle::OperateResult, wire::Operate};
+use daemon_base::view::{DASHBOARD_SESSION_S, End, SignInTag, View};
 use futures_util::future::join_all;
-use proto::control::{Change, Kind};
+use proto_ledger::control::{Change, Kind};
 
 const HOUR_MS: u64 = 3_600_000;
 /// How long an end is kept. That of a client's sign-in outlives an access token by a sweep, and

@@ -16,24 +16,22 @@ use super::{
     sign_ins::{IDLE_MS, Name, SignInRecord, SignIns},
     subjects::NoSubject,
 };
-use crate::{
-    auth::{
-        identity::{
-            AccessToken, ConnectionChange, Occasion, REFRESH_WAIT, VouchError, is_endpoint,
-            page::{json, oauth_error},
-        },
-        oauth::{is_same, renewals},
+use crate::auth::{
+    identity::{
+        AccessToken, ConnectionChange, Occasion, REFRESH_WAIT, VouchError, is_endpoint,
+        page::{json, oauth_error},
     },
-    base::{
-        attempts::source,
-        clock,
-        hash::{fingerprint, sha256},
-        tasks::spawn_local,
-        view::{Hidden, Issuer, View},
-    },
-    net::fetch::in_background,
+    oauth::{is_same, renewals},
 };
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
+use daemon_base::{
+    attempts::source,
+    clock,
+    hash::{fingerprint, sha256},
+    net::fetch::in_background,
+    tasks::spawn_local,
+    view::{Hidden, Issuer, View},
+};
 use http::StatusCode;
 use proto::{
     http1::FieldName,

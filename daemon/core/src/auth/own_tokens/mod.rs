@@ -35,23 +35,23 @@ pub(super) use consent::CONSENT;
 pub(super) use subjects::{NoSubject, SubjectToken};
 pub(super) use trips::CARRIED;
 
-use crate::{
-    auth::identity::{
+use crate::auth::{
+    identity::{
         ConnectionChange, Identities, REVOKE, Strangers, Visit, is_authorization_server_path,
         page::{json, only},
     },
-    auth::oauth::JWT_BEARER,
-    base::{
-        attempts::Attempts,
-        clock,
-        permit::Permits,
-        view::{Issuer, View},
-    },
-    net::http_io::Response,
+    oauth::JWT_BEARER,
 };
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use bytes::Bytes;
 use cluster::handle::Handle;
+use daemon_base::{
+    attempts::Attempts,
+    clock,
+    net::http_io::Response,
+    permit::Permits,
+    view::{Issuer, View},
+};
 use http::{Method, StatusCode};
 use percent_encoding::percent_decode_str;
 use proto::{

@@ -3,17 +3,14 @@
 //! provider. It adds no credential, and returns only a token that opens something here.
 
 use super::{Endpoint, Reply, exchange::unavailable, refusal};
-use crate::{
-    auth::{
-        identity::{
-            TokenError, is_endpoint,
-            page::{json, oauth_error},
-        },
-        oauth::{ClientCredentials, ClientProof, Habits, Parameters},
+use crate::auth::{
+    identity::{
+        TokenError, is_endpoint,
+        page::{json, oauth_error},
     },
-    base::{clock, hash::sha256, view::Issuer},
-    net::fetch,
+    oauth::{ClientCredentials, ClientProof, Habits, Parameters},
 };
+use daemon_base::{clock, hash::sha256, net::fetch, view::Issuer};
 use http::StatusCode;
 use proto::{
     http1::FieldName,

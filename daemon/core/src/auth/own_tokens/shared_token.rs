@@ -8,15 +8,13 @@ use super::{
     exchange::{CLAIM, CLAIM_POLL, CLAIM_WAIT},
     sign_ins::{IDLE_MS, Name, SignInRecord, SignIns},
 };
-use crate::{
-    auth::{
-        identity::{Identities, Issued, VouchError},
-        oauth::{Habits, random_text},
-    },
-    base::{
-        clock,
-        view::{Hidden, Issuer, SignInTag},
-    },
+use crate::auth::{
+    identity::{Identities, Issued, VouchError},
+    oauth::{Habits, random_text},
+};
+use daemon_base::{
+    clock,
+    view::{Hidden, Issuer, SignInTag},
 };
 use proto::oauth::Rotation;
 use std::{sync::Arc, time::Duration};

@@ -13,19 +13,21 @@ use super::{
 };
 use crate::{
     auth::identity::{AccessToken, ClaimSources},
-    base::{
-        clock,
-        hash::fingerprint,
-        seal::vault,
-        view::{Auth, Hidden, SignInTag, View},
-    },
     state::storage::for_each_record,
 };
 use aws_lc_rs::{constant_time::verify_slices_are_equal, hmac};
 use cluster::handle::Handle;
+use daemon_base::{
+    clock,
+    hash::fingerprint,
+    seal::vault,
+    view::{Auth, Hidden, SignInTag, View},
+};
 use proto::{
     admin::connections::{VaultCounts, VaultPage},
     oauth::{Authorization, Rotation, Ticket},
+};
+use proto_ledger::{
     time::rfc3339,
     vault::{Change, Query, Record, Refusal, SIGN_IN_PREFIX as PREFIX},
 };

@@ -6,13 +6,10 @@ use super::{
     exchange::{CLAIM, CLAIM_POLL, CLAIM_WAIT, Exchange},
     sign_ins::{Name, SignIns},
 };
-use crate::{
-    auth::{identity::Issued, oauth::TokenKind},
-    base::{
-        clock,
-        view::{Hidden, Identity, OAuthMode, View},
-    },
-    lock,
+use crate::auth::{identity::Issued, oauth::TokenKind};
+use daemon_base::{
+    clock, lock,
+    view::{Hidden, Identity, OAuthMode, View},
 };
 use proto::identity::{Jwt, TOKEN_BYTES_MAX};
 use serde::{Deserialize, Serialize};

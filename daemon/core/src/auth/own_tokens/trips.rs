@@ -8,8 +8,9 @@
 use super::{Endpoint, Reply};
 use crate::auth::{
     html::{self, SIGN_IN},
-    identity::{Arrival, Lasting, SignIn, SignInError},
+    identity::{Arrival, Lasting, SignIn},
 };
+use daemon_base::sign_in::SignInError;
 use proto::oauth::Authorization;
 use serde::{Deserialize, Serialize};
 

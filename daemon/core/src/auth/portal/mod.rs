@@ -9,9 +9,6 @@
 //! ```
 
 mod overview;
-mod setups;
-
-pub use setups::{ClientSetup, client_setups};
 
 use super::{
     credentials::{
@@ -19,17 +16,14 @@ use super::{
         visitor::{Visitor, Visitors},
     },
     html::{self, PORTAL, SIGN_IN},
-    identity::{Arrival, ConnectionChange, SignIn, SignInError, Visit},
+    identity::{Arrival, ConnectionChange, SignIn, Visit},
     oauth::is_same,
     own_tokens::{CARRIED, CONSENT, Granted, OwnTokens},
 };
-use crate::{
-    auth::{credentials::Credentials, identity::Identities},
-    base::view::View,
-    net::http_io::Response,
-};
+use crate::auth::{credentials::Credentials, identity::Identities};
 use bytes::Bytes;
 use cluster::handle::Handle;
+use daemon_base::{net::http_io::Response, sign_in::SignInError, view::View};
 use http::{Method, StatusCode};
 use proto::{http1::FieldName, oauth::Form};
 use std::sync::Arc;

@@ -1,24 +1,23 @@
 //! The page on which a person sees their servers, what is left of their limits, and how to set up
 //! a client. It shows nothing of anybody else.
 
-use super::{Portal, client_setups};
-use crate::{
-    auth::{
-        credentials::{Problem, person_holder, visitor::Visitor},
-        html::{self, PORTAL},
-    },
-    base::{
-        clock,
-        view::{AccessDenied, Binding, Grant, Identity, StopSubject, View},
-    },
+use super::Portal;
+use crate::auth::{
+    credentials::{Problem, person_holder, visitor::Visitor},
+    html::{self, PORTAL},
+};
+use daemon_base::{
+    client_setups::client_setups,
+    clock,
+    view::{AccessDenied, Binding, Grant, Identity, StopSubject, View},
 };
 use futures_util::future::join_all;
 use maud::{Markup, html};
-use proto::{
+use proto::policy::Budget;
+use proto_ledger::{
     limit::{
         CounterKey, HashKey, Kind, Limit, Scope, Window, identity::counter_key, ledger::Counters,
     },
-    policy::Budget,
     time::rfc3339,
 };
 use std::{collections::BTreeMap, sync::Arc, time::Duration};

@@ -1,10 +1,8 @@
 //! Web pages as clients: browsers ask first whether a page may call the gateway and read its replies (Fetch standard, "CORS
 //! protocol"). They send no token with that question.
 
-use crate::{
-    gateway::{ENDPOINT, ResponseBody, SharedState, check_origin},
-    net::http_io::Response,
-};
+use crate::gateway::{ENDPOINT, ResponseBody, SharedState, check_origin};
+use daemon_base::net::http_io::Response;
 use http::{Method, StatusCode};
 use proto::http1::{FieldName, Fields, RequestHead};
 use std::net::SocketAddr;

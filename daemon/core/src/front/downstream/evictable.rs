@@ -1,7 +1,7 @@
 //! Chooses the connection that makes room when there are too many: one that has shown no grant, or
 //! an idle one. A grant thus keeps only those with a call, a stream or an unsent reply.
 
-use crate::lock;
+use daemon_base::lock;
 use std::{
     collections::BTreeMap,
     net::SocketAddr,

@@ -1,15 +1,12 @@
 //! What each path serves, in any version of HTTP.
 
 use super::{browser::Page, evictable::BusyFlag, forwarded_for, pages};
-use crate::{
-    base::{clock, drain::Phase, heap::rarely, settings::Serve},
-    gateway::{
-        self, CallerCache, ConnectionInfo, NO_PATH, ResponseBody, SharedState, Worker,
-        check_origin, respond,
-    },
-    net::http_io::Response,
+use crate::gateway::{
+    self, CallerCache, ConnectionInfo, NO_PATH, ResponseBody, SharedState, Worker, check_origin,
+    respond,
 };
 use bytes::Bytes;
+use daemon_base::{clock, drain::Phase, heap::rarely, net::http_io::Response, settings::Serve};
 use http::StatusCode;
 use http_body::Body;
 use ipnet::IpNet;

@@ -5,18 +5,16 @@ use super::{
     http::{ClientConnection, route},
     note_refusal,
 };
-use crate::{
-    base::{
-        bounds::Bound,
-        budget::UNCOUNTED_BYTES,
-        clock,
-        drain::{Closing, Phase},
-        timer::DeadlineTimer,
-    },
-    gateway::ResponseBody,
-    net::http_io::{ByteStream, HttpIo, ReadError, Response, end_of_turn},
-};
+use crate::gateway::ResponseBody;
 use bytes::Bytes;
+use daemon_base::{
+    bounds::Bound,
+    budget::UNCOUNTED_BYTES,
+    clock,
+    drain::{Closing, Phase},
+    net::http_io::{ByteStream, HttpIo, ReadError, Response, end_of_turn},
+    timer::DeadlineTimer,
+};
 use http::{Method, StatusCode, Version};
 use http_body::{Body, Frame, SizeHint};
 use proto::http1::{

@@ -6,16 +6,14 @@ use super::{
     note_refusal,
     timeout_io::{ActiveRequest, ConnectionActivity, ReplyReader, TimeoutIo, Unsent},
 };
-use crate::{
-    base::{
-        bounds::Bound,
-        drain::{Closing, Phase},
-        tasks::spawn_local,
-    },
-    gateway::{Cut, ResponseBody},
-    net::http_io::ByteStream,
-};
+use crate::gateway::{Cut, ResponseBody};
 use bytes::{Buf, Bytes};
+use daemon_base::{
+    bounds::Bound,
+    drain::{Closing, Phase},
+    net::http_io::ByteStream,
+    tasks::spawn_local,
+};
 use http::{Request, Response};
 use http_body::{Body, Frame, SizeHint};
 use hyper::{body::Incoming, server::conn::http2::Builder, service::service_fn};

@@ -13,24 +13,22 @@ mod timeout_io;
 
 pub use peer::accept_peers;
 
-use crate::{
-    base::{
-        attempts::source,
-        bounds::Bound,
-        clock,
-        drain::{Drain, Phase},
-        permit::{Permit, Permits, PermitsBy},
-        settings::Serve,
-        sys::{self, sockets},
-        tasks::spawn_local,
-    },
-    gateway::{CallerCache, ConnectionInfo, SharedState, Worker},
+use crate::gateway::{CallerCache, ConnectionInfo, SharedState, Worker};
+use cluster_platform::simulated;
+use daemon_base::{
+    attempts::source,
+    bounds::Bound,
+    clock,
+    drain::{Drain, Phase},
     net::{http_io::ByteStream, tls::ListenerTls},
+    permit::{Permit, Permits, PermitsBy},
+    settings::Serve,
+    sys::{self, sockets},
+    tasks::spawn_local,
 };
 use evictable::{Arrival, BusyFlag, Evictable};
 use http::ClientConnection;
 use ipnet::IpNet;
-use platform::simulated;
 use std::{
     net::{IpAddr, SocketAddr},
     rc::Rc,

@@ -6,18 +6,15 @@ use crate::{
         identity::{Identities, PAGE_BODY_BYTES_MAX, Visit},
         portal::{self, Portal},
     },
-    base::{bounds::Bounds, budget::HeldBytes, view::View},
     gateway::{self, ConnectionInfo, ResponseBody, Worker, check_host, check_origin, respond},
-    net::http_io::Response,
 };
 use bytes::Bytes;
+use daemon_base::{bounds::Bounds, budget::HeldBytes, net::http_io::Response, view::View};
 use http::{Method, StatusCode};
 use http_body::Body;
 use http_body_util::BodyExt as _;
-use proto::{
-    http1::{FieldName, RequestHead},
-    id::GrantId,
-};
+use proto::http1::{FieldName, RequestHead};
+use proto_ledger::id::GrantId;
 use std::{rc::Rc, sync::Arc};
 use tokio::time::timeout;
 

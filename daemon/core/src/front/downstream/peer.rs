@@ -2,10 +2,10 @@
 
 use super::{Connections, http::ClientConnection, http1, note_refusal};
 use crate::{
-    base::{bounds::Bound, drain::Phase, settings::Serve, tasks::spawn_local},
     gateway::{CallerCache, ConnectionInfo, Via, Worker},
     state::{peers, usage},
 };
+use daemon_base::{bounds::Bound, drain::Phase, settings::Serve, tasks::spawn_local};
 use std::{net::Ipv4Addr, rc::Rc, sync::Arc};
 use tokio::time::timeout;
 

@@ -1,7 +1,7 @@
 //! The pace of an HTTP/2 connection: its first request must come in time, an idle connection ends, a reply must be read.
 
 use super::{SLOW_HEAD, UNREAD_REPLY, evictable::BusyFlag};
-use crate::base::{clock, timer::DeadlineTimer};
+use daemon_base::{clock, timer::DeadlineTimer};
 use std::{
     cell::{Cell, RefCell},
     collections::HashMap,

@@ -1,27 +1,9 @@
 //! Builds the gateway of one client: its bounds, its view, and its state in memory and in a directory.
 
-use super::{NAME, PLACEHOLDER_KEY, Setup, follow::PolicyFollower, hook::ReportedCall};
+use super::{PLACEHOLDER_KEY, Setup, follow::PolicyFollower, hook::ReportedCall};
 use crate::{
-    audit::Audit,
     auth::credentials::{Credentials, SharedSignIn, user::Browser},
-    base::{
-        bounds::Bounds,
-        clock,
-        drain::Phase,
-        freshness::Freshness,
-        hash::{fingerprint, sha256},
-        logs::tell_user,
-        metrics::Metrics,
-        seal::Sealer,
-        tasks::spawn_local,
-        view::{
-            ApprovalSettings, Binding, Credential, DefinedIn, Grant, GrantTerms, HttpTarget,
-            PinMode, Rlimits, RunAs, Server, ServerRules, State, StdioTarget, Transport,
-            UsedPolicy, View,
-        },
-    },
     gateway::{LineFront, SharedState, SoleClient, Worker},
-    net::http_client::SWEEP,
     rules::approvals::{ApprovalStore, Withdrawals},
     servers::{
         spawner::Spawner,
@@ -35,11 +17,28 @@ use crate::{
     },
 };
 use anyhow::Context as _;
-use proto::{
-    grant::TokenHash,
+use daemon_base::{
+    audit::Audit,
+    bounds::Bounds,
+    clock,
+    drain::Phase,
+    freshness::Freshness,
+    hash::{fingerprint, sha256},
+    logs::tell_user,
+    metrics::Metrics,
+    net::http_client::SWEEP,
+    seal::Sealer,
+    tasks::spawn_local,
+    view::{
+        ApprovalSettings, Binding, Credential, DefinedIn, Grant, GrantTerms, HttpTarget, PinMode,
+        Rlimits, RunAs, Server, ServerRules, State, StdioTarget, Transport, UsedPolicy, View,
+        WRAP_NAME,
+    },
+};
+use proto::{grant::TokenHash, policy::Policy};
+use proto_ledger::{
     id::{GrantId, PolicyName, ServerName},
     limit::HashKey,
-    policy::Policy,
 };
 use std::{path::Path, rc::Rc, sync::Arc, time::Duration};
 use tokio::{sync::mpsc, time::sleep};
@@ -148,7 +147,7 @@ impl Gateway {
             }
         };
         let server = Server {
-            name: ServerName::new(NAME),
+            name: ServerName::new(WRAP_NAME),
             origin: DefinedIn::File,
             transport,
             state: State::Session,
@@ -251,7 +250,12 @@ impl Gateway {
 
     /// The front that sends the client's lines to `out`.
     pub fn front(&self, out: mpsc::Sender<Vec<u8>>) -> anyhow::Result<Rc<LineFront>> {
-        let front = LineFront::start(self.worker.clone(), Credential::Token(TOKEN), NAME, out);
+        let front = LineFront::start(
+            self.worker.clone(),
+            Credential::Token(TOKEN),
+            WRAP_NAME,
+            out,
+        );
         front.context("the gateway does not know its own client")
     }
 
@@ -276,7 +280,7 @@ impl Gateway {
 fn reporter(state_directory: &Path) -> Reporter {
     let directory =
         std::path::absolute(state_directory).unwrap_or_else(|_| state_directory.to_owned());
-    let directory = crate::base::sys::programs::quoted(&directory);
+    let directory = daemon_base::sys::programs::quoted(&directory);
     Box::new(move |_, changed| {
         tell_user(format_args!(
             "the server has new or changed definitions ({}). In a terminal, run: tollgate server diff --state {directory}",
@@ -307,7 +311,7 @@ pub(crate) fn view(
     let server = binding.server.clone();
     let used = binding.policy.clone().map(|policy| {
         (
-            (PolicyName::new(NAME), server.name.clone()),
+            (PolicyName::new(WRAP_NAME), server.name.clone()),
             UsedPolicy {
                 policy,
                 origin: DefinedIn::File,
@@ -315,7 +319,7 @@ pub(crate) fn view(
         )
     });
     let grant = Grant {
-        id: GrantId::new(NAME),
+        id: GrantId::new(WRAP_NAME),
         who: None,
         copy_of: None,
         terms,
@@ -369,7 +373,7 @@ pub(crate) fn view(
 pub(super) fn with_policy(earlier: &View, policy: Policy) -> View {
     let binding = Binding {
         budget: None,
-        server: earlier.servers[NAME].clone(),
+        server: earlier.servers[WRAP_NAME].clone(),
         policy: Some(policy.into()),
     };
     let label = earlier.grants[&TOKEN].label.as_deref().unwrap_or_default();

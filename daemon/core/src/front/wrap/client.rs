@@ -5,16 +5,14 @@ use super::{
     assemble::{Gateway, MESSAGE_BYTES_MAX},
     follow::PolicyFollower,
 };
-use crate::{
-    base::{
-        clock,
-        logs::tell_user,
-        sys::standard_io::{PipeReader, PipeWriter, StandardIo},
-        tasks::spawn_local,
-    },
-    gateway::LineFront,
-};
+use crate::gateway::LineFront;
 use bytes::Bytes;
+use daemon_base::{
+    clock,
+    logs::tell_user,
+    sys::standard_io::{PipeReader, PipeWriter, StandardIo},
+    tasks::spawn_local,
+};
 use proto::scan::lines::LineSplitter;
 use std::{cell::Cell, pin::pin, rc::Rc, time::Duration};
 use tokio::{

@@ -6,18 +6,16 @@ use super::{
     assemble::{Gateway, Upstream, command_bounds},
     client::StdioClient,
 };
-use crate::{
-    base::{
-        logs::tell_user,
-        sys::{
-            guarded_child::{EndSignal, EndSignals, GuardedChild, Watchdog, parent_id},
-            programs,
-        },
-        tasks::spawn_local,
-    },
-    servers::upstream::stdio::AttachedCommand,
-};
+use crate::servers::upstream::stdio::AttachedCommand;
 use anyhow::Context as _;
+use daemon_base::{
+    logs::tell_user,
+    sys::{
+        guarded_child::{EndSignal, EndSignals, GuardedChild, Watchdog, parent_id},
+        programs,
+    },
+    tasks::spawn_local,
+};
 use futures_util::FutureExt as _;
 use std::{ffi::OsString, process::ExitCode, rc::Rc, time::Duration};
 use tokio::{process::Command, time::sleep};

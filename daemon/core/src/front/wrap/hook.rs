@@ -10,11 +10,7 @@ use super::{
     on_own_runtime,
 };
 use crate::{
-    base::{clock, sys::guarded_child::EndSignals, tasks::spawn_local},
-    servers::{
-        catalog::{Guess, dispatch_of_call},
-        upstream::stdio::AttachedCommand,
-    },
+    servers::{catalog::guess_of, upstream::stdio::AttachedCommand},
     state::{
         limiter::ReportedCallId,
         pins::{PinStore, Sighting},
@@ -22,11 +18,13 @@ use crate::{
 };
 use anyhow::{Context as _, Error};
 use bytes::Bytes;
+use daemon_base::{clock, sys::guarded_child::EndSignals, tasks::spawn_local};
 use proto::{
     mcp::{self, DefinitionKind},
     policy::{Dispatch, NamedTool, Policy, TargetKind},
     replies::{Awaited, Buffering, Reader, ReplyRules, ResponseKind},
     scan::{self, Object},
+    tool_risk::dispatch_of_call,
 };
 use serde_json::{Value, json, value::RawValue};
 use std::{cell::Cell, rc::Rc};
@@ -150,7 +148,7 @@ async fn converse(
     };
     front.replied().await;
     if let Some(forwarded) = admitted.take() {
-        let mut receipt = crate::lock(&gateway.client.issued).clone();
+        let mut receipt = daemon_base::lock(&gateway.client.issued).clone();
         receipt.has_new_arguments = call.precedes_wrap && forwarded != sent.as_bytes();
         let arguments = receipt
             .has_new_arguments
@@ -236,8 +234,7 @@ impl<'p> ResultRules<'p> {
         let listed = definitions
             .iter()
             .find(|definition| definition["name"] == tool);
-        let listed =
-            listed.and_then(|json| Guess::of_definition(json.to_string().as_bytes()).calls);
+        let listed = listed.and_then(|json| guess_of(json.to_string().as_bytes()).calls);
         if let Dispatch::By { name_key, .. } =
             listed.unwrap_or_else(|| dispatch_of_call(tool, arguments))
             && let NamedTool::Name(name) = NamedTool::under(&name_key, arguments)

@@ -19,21 +19,16 @@ mod remote;
 
 pub use follow::PolicySource;
 
-use crate::{
+use crate::{auth::credentials::user::Browser, state::pins::PinStore};
+use daemon_base::{
     audit::DirectoryTrail,
-    auth::credentials::user::Browser,
-    base::{
-        logs,
-        view::{Server, ServerRules},
-    },
-    state::pins::PinStore,
+    logs,
+    view::{Server, ServerRules},
 };
 use proto::policy::Policy;
 use std::{ffi::OsString, path::PathBuf, process::ExitCode, sync::Arc, time::Duration};
 use tokio::runtime::{Builder, LocalOptions};
 
-/// The name of the one grant and of the one server. It is part of the keys of stored counters and approvals.
-pub const NAME: &str = "wrap";
 /// How many tasks may run before the runtime continues one that has yielded. It is more than can be ready at once, because the
 /// order of a command's messages relies on a yield that lasts until no other task can run.
 const EVENT_INTERVAL: u32 = 1 << 16;

@@ -5,12 +5,9 @@ use super::{
     assemble::{Gateway, Upstream},
     client::StdioClient,
 };
-use crate::base::logs::tell_user;
-use crate::{
-    auth::credentials::user::Browser,
-    base::{sys::guarded_child::EndSignals, view::Server},
-};
+use crate::auth::credentials::user::Browser;
 use anyhow::Context as _;
+use daemon_base::{logs::tell_user, sys::guarded_child::EndSignals, view::Server};
 use std::{process::ExitCode, time::Duration};
 use tokio::time::timeout;
 

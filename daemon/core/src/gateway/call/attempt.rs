@@ -1,25 +1,23 @@
 //! One attempt at the server, which goes on without its client if the server does.
 
 use super::{Attempt, NotExecuted, hold};
-use crate::{
-    base::{
-        drain::{Drain, Phase},
-        heap::{boxed, rarely},
-        tasks::spawn_local,
+use crate::gateway::{
+    caller::person,
+    decide::Admitted,
+    exchange::{Decision, Exchange},
+    reply::{body::ResponseBody, relay::relay},
+    request::{
+        error::LocalReply,
+        life::{CallState, Ending},
+        record::Recorder,
     },
-    gateway::{
-        caller::person,
-        decide::Admitted,
-        exchange::{Decision, Exchange},
-        reply::{body::ResponseBody, relay::relay},
-        request::{
-            error::LocalReply,
-            life::{CallState, Ending},
-            record::Recorder,
-        },
-        send::forward::{Forwarded, forward},
-    },
+    send::forward::{Forwarded, forward},
+};
+use daemon_base::{
+    drain::{Drain, Phase},
+    heap::{boxed, rarely},
     net::http_io::Response,
+    tasks::spawn_local,
 };
 use http::StatusCode;
 use std::{

@@ -2,7 +2,6 @@
 
 use super::{Request, run};
 use crate::{
-    base::permit::Permits,
     gateway::{
         decide::scanning::Scanning,
         reply::body::messages,
@@ -20,15 +19,16 @@ use crate::{
     },
 };
 use bytes::Bytes;
+use daemon_base::permit::Permits;
 use futures_util::future::join_all;
 use http::Method;
 use proto::{
     http1::FieldName,
-    id::RequestId,
     mask::TextSource,
     mcp::{Capabilities, DefinitionKind, Era, bridge},
     scan::{self, Body, Object, Sender},
 };
+use proto_ledger::id::RequestId;
 use serde_json::json;
 use std::rc::Rc;
 use tokio::time::timeout;

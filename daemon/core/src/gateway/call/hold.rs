@@ -6,11 +6,6 @@ mod stream;
 use self::stream::FirstStep;
 use super::{Attempt, NextStep, Request, begin_request, exchange, pass_on, reject};
 use crate::{
-    base::{
-        clock,
-        drain::{Drain, Phase},
-        permit::Permit,
-    },
     gateway::{
         decide::{self, Admitted, checks::MissingFact, prepare},
         reply::body::{ResponseBody, event_stream},
@@ -24,19 +19,24 @@ use crate::{
         },
         route::{self, ClientProtocol},
     },
-    net::http_io::Response,
     rules::approvals::{AskedCall, GrantSeal, HELD_MAX, Settled, SpentApprovals, Waiter},
     servers::sessions::Claims,
 };
 use bytes::Bytes;
+use daemon_base::{
+    clock,
+    drain::{Drain, Phase},
+    net::http_io::Response,
+    permit::Permit,
+};
 use proto::{
-    approval::{ApprovalId, State},
     held::{Clearance, HeldCall, Inquiry, Notice, Progress, WrongState},
     http1::FieldName,
     mcp::Era,
     policy::{Code, Denial, Policy},
     scan::{Body, Sender},
 };
+use proto_ledger::approval::{ApprovalId, State};
 use std::{cell::Cell, rc::Rc, time::Duration};
 use tokio::time::{Instant, sleep_until};
 
@@ -558,7 +558,7 @@ enum Waited {
 /// Resolves once a view has restrictions that change the rules of this person at their server.
 async fn restricted(shared: &SharedState, caller: &crate::gateway::request::access::Caller) {
     let revision =
-        |binding: &crate::base::view::Binding| Some(binding.policy.as_ref()?.revision.clone());
+        |binding: &daemon_base::view::Binding| Some(binding.policy.as_ref()?.revision.clone());
     let judged_by = caller.grant.servers.get(&caller.server).and_then(revision);
     let mut views = shared.views.subscribe();
     while let Some(person) = &caller.person

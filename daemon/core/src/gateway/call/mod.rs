@@ -28,20 +28,19 @@ use super::{
     route::{self, ClientProtocol, OwnMessage, Route, Target},
     send::pass::{self, PassError, Passed},
 };
-use crate::{
-    base::{
-        budget::UNCOUNTED_BYTES,
-        clock,
-        heap::{apart, rarely},
-        metrics::Stage,
-    },
-    net::http_io::Response,
-    servers::sessions::Whereabouts,
-};
+use crate::servers::sessions::Whereabouts;
 use attempt::exchange;
 use bytes::Bytes;
+use daemon_base::{
+    budget::UNCOUNTED_BYTES,
+    clock,
+    heap::{apart, rarely},
+    metrics::Stage,
+    net::http_io::Response,
+};
 use http::Method;
-use proto::{audit::Rejection, held::Progress, id::NodeId, mcp::Capabilities, scan::Envelope};
+use proto::{audit::Rejection, held::Progress, mcp::Capabilities, scan::Envelope};
+use proto_ledger::id::NodeId;
 use std::{pin::pin, rc::Rc, time::Duration};
 
 /// How often a request is routed at most. A node may have to learn a server's era, then that its session has moved.

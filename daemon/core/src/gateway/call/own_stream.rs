@@ -1,26 +1,24 @@
 //! Event streams that the gateway fills itself, from several requests to servers.
 
 use super::reject;
-use crate::{
-    base::{
-        drain::{Drain, Phase},
-        tasks::spawn_local,
+use crate::gateway::{
+    decide,
+    reply::{
+        body::{ResponseBody, event_stream},
+        stream::{FINAL_EVENT_WAIT, KEEP_ALIVE, graceful_end},
     },
-    gateway::{
-        decide,
-        reply::{
-            body::{ResponseBody, event_stream},
-            stream::{FINAL_EVENT_WAIT, KEEP_ALIVE, graceful_end},
-        },
-        request::{
-            context::RequestContext,
-            error,
-            record::Recorder,
-            state::{EventSender, SharedState},
-            stopped,
-        },
+    request::{
+        context::RequestContext,
+        error,
+        record::Recorder,
+        state::{EventSender, SharedState},
+        stopped,
     },
+};
+use daemon_base::{
+    drain::{Drain, Phase},
     net::http_io::Response,
+    tasks::spawn_local,
 };
 use std::sync::Arc;
 use tokio::time::sleep;

@@ -2,10 +2,6 @@
 //! and is routed and judged anew whenever it wakes.
 
 use crate::{
-    base::{
-        clock,
-        drain::{Drain, Phase},
-    },
     gateway::{
         decide,
         request::{
@@ -21,6 +17,10 @@ use crate::{
     state::limiter::Turn,
 };
 use bytes::Bytes;
+use daemon_base::{
+    clock,
+    drain::{Drain, Phase},
+};
 use std::time::Duration;
 use tokio::time::{Instant, sleep, sleep_until};
 

@@ -3,15 +3,6 @@
 use super::person::{self, ChallengedRequest};
 use crate::{
     auth::identity::Identity,
-    base::{
-        attempts::source,
-        clock,
-        freshness::Confirmation,
-        hash::hash_token,
-        heap::boxed,
-        metrics::Stage,
-        view::{Credential, View},
-    },
     gateway::{
         reply::body::{ResponseBody, respond},
         request::{
@@ -24,12 +15,23 @@ use crate::{
             state::{SharedState, Worker},
         },
     },
+};
+use daemon_base::{
+    attempts::source,
+    clock,
+    freshness::Confirmation,
+    hash::hash_token,
+    heap::boxed,
+    metrics::Stage,
     net::http_io::Response,
+    view::{Credential, View},
 };
 use http::Uri;
 use proto::{
     grant::TokenHash,
     http1::{FieldName, Fields},
+};
+use proto_ledger::{
     id::{GrantId, ServerName},
     time::Now,
 };

@@ -10,7 +10,6 @@
 
 use crate::{
     auth::identity::{Base, Identity, Person, TokenError, challenge, endpoint_path},
-    base::{attempts::source, clock, view::View},
     gateway::{
         reply::body::{ResponseBody, respond},
         request::{
@@ -21,10 +20,9 @@ use crate::{
             state::SharedState,
         },
     },
-    lock,
-    net::http_io::Response,
 };
 use base64::{Engine as _, engine::general_purpose::STANDARD};
+use daemon_base::{attempts::source, clock, lock, net::http_io::Response, view::View};
 use http::Uri;
 use proto::{
     grant::TOKEN_PREFIX,

@@ -8,13 +8,6 @@ use super::{
     reply_rules,
 };
 use crate::{
-    base::{
-        budget::UNCOUNTED_BYTES,
-        clock,
-        heap::boxed,
-        permit::Permit,
-        view::{Binding, View},
-    },
     gateway::{
         exchange::{
             CallResources, ClientLeft, Continuation, Decision, Exchange, ExchangeKind, Outgoing,
@@ -35,16 +28,23 @@ use crate::{
     state::marks::Working,
 };
 use bytes::Bytes;
+use daemon_base::{
+    budget::UNCOUNTED_BYTES,
+    clock,
+    heap::boxed,
+    permit::Permit,
+    view::{Binding, View},
+};
 use proto::{
     admit::target_of,
     held::ForwardedCall,
     http1::{FieldName, Fields},
-    id::RequestId,
     mcp::{self, Capabilities, Era, bridge, merged::Naming},
     policy::TargetKind,
     replies::ResponseKind,
     scan::{Envelope, Sender, Value, splice},
 };
+use proto_ledger::id::RequestId;
 use std::{rc::Rc, sync::Arc, time::Instant};
 
 /// Proof that a message was checked and may be sent to its server. Only `decide` can make one, and

@@ -2,11 +2,6 @@
 
 use super::{prepare::Prepared, step_up};
 use crate::{
-    base::{
-        heap::rarely,
-        permit::Permit,
-        view::{Binding, Credential, PinMode, View},
-    },
     gateway::{
         request::{
             context::{NeededFact, RequestContext},
@@ -18,9 +13,14 @@ use crate::{
         route,
     },
     servers::{
-        catalog::{Snapshot, may_name_tool},
+        catalog::Snapshot,
         sessions::{Claims, Session},
     },
+};
+use daemon_base::{
+    heap::rarely,
+    permit::Permit,
+    view::{Binding, Credential, PinMode, View},
 };
 use futures_util::future::join_all;
 use proto::{
@@ -31,6 +31,7 @@ use proto::{
     mcp::{self, Era},
     policy::{Code, Denial, Dispatch, Hold, InnerTool, Keys, Policy, Verdict},
     scan::Envelope,
+    tool_risk::may_name_tool,
 };
 use smallvec::SmallVec;
 use std::{borrow::Cow, sync::Arc};
@@ -200,7 +201,7 @@ impl<'a> Checks<'a> {
             .as_ref()
             .filter(|client| client.is_hook)
         {
-            let mut issued = crate::lock(&hook.issued);
+            let mut issued = daemon_base::lock(&hook.issued);
             issued.limits = charges
                 .iter()
                 .map(|charge| charge.limit.identity.0)

@@ -10,7 +10,6 @@
 
 use super::checks::Checks;
 use crate::{
-    base::view::PinMode,
     gateway::{
         request::context::{Facts, NeededFact},
         route::Target,
@@ -21,6 +20,7 @@ use crate::{
         upstream::bridge::StreamState,
     },
 };
+use daemon_base::view::PinMode;
 use proto::{
     decide::{Fact, Request, Unknown},
     mcp::{DefinitionKind, Era, MODERN},

@@ -3,7 +3,6 @@
 use super::outgoing;
 use crate::{
     auth::credentials::stand_in,
-    base::view::Binding,
     gateway::{
         exchange::{CallResources, Decision},
         request::{error::LocalReply, record::Recorder},
@@ -11,6 +10,7 @@ use crate::{
     },
 };
 use bytes::Bytes;
+use daemon_base::view::Binding;
 use proto::{
     admit,
     mcp::{

@@ -7,7 +7,7 @@ use super::{checks::Checks, definition::Listed, prepare::ArgumentScan, rating::D
 use crate::{
     gateway::request::{context::NeededFact, scan_report::ScanRefusal, stopped},
     rules::deciders::Question,
-    servers::catalog::{Definition, Snapshot, dispatch_of_call},
+    servers::catalog::{Definition, Snapshot},
 };
 use proto::{
     decide::{Answer, Fact, Facts, Marked, Pin, Unknown},
@@ -17,6 +17,7 @@ use proto::{
         ArgumentTypes, Denial, Dispatch, InnerTool, PageOwner, Policy, Rating, Target, TargetKind,
         Usage,
     },
+    tool_risk::dispatch_of_call,
 };
 use std::{cell::OnceCell, time::Duration};
 

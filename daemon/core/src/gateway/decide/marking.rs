@@ -8,7 +8,6 @@
 
 use super::checks::Checks;
 use crate::{
-    base::view::View,
     gateway::request::{
         access::Caller, context::RequestContext, error::LocalReply, record::Recorder,
         state::SharedState,
@@ -16,15 +15,18 @@ use crate::{
     servers::sessions::Session,
     state::marks::{MarkOwners, Reporting, Working},
 };
+use daemon_base::view::View;
 use proto::{
     admit::{named_tasks, target_of},
     decide::Marked,
     held::HeldCall,
-    id::RequestId,
-    marks::{MarkingCall, report_interval_ms},
     mcp::Era,
     policy::{Code, Denial, Hold, InnerTool, Policy, Target, TargetKind},
     printable,
+};
+use proto_ledger::{
+    id::RequestId,
+    marks::{MarkingCall, report_interval_ms},
     time::rfc3339,
 };
 

@@ -33,18 +33,16 @@ use super::{
     },
     route::{ClientProtocol, Target},
 };
-use crate::{
-    base::{
-        clock,
-        heap::rarely,
-        permit::Permit,
-        view::{Binding, Grant, View},
-    },
-    servers::upstream::Connection,
-};
+use crate::servers::upstream::Connection;
 use admitted::shares_tasks;
 use bytes::Bytes;
 use checks::{Checked, Checks, MissingFact};
+use daemon_base::{
+    clock,
+    heap::rarely,
+    permit::Permit,
+    view::{Binding, Grant, View},
+};
 use prepare::Prepared;
 use proto::{admit::target_of, mcp::Era, policy::Code, scan::Envelope};
 use std::{rc::Rc, sync::Arc};

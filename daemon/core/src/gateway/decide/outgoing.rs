@@ -3,10 +3,6 @@
 
 use super::{Message, checks::follows_inner_calls};
 use crate::{
-    base::{
-        clock,
-        view::{Binding, View},
-    },
     gateway::{
         exchange::{
             CallResources, Continuation, Decision, Outgoing, affinity, rounds::Rounds,
@@ -25,6 +21,10 @@ use crate::{
         sessions::{Access, ServerLink, ServerRoute, Session, Ticket},
         upstream::{Call, Connection, Context, bridge::Requester, client::Client},
     },
+};
+use daemon_base::{
+    clock,
+    view::{Binding, View},
 };
 use foldhash::quality::FixedState;
 use proto::{

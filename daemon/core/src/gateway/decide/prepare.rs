@@ -6,17 +6,15 @@
 //! stage objects to is part of the [`Prepared`] that it returns, for `proto::decide` to act on.
 
 use super::marking::note_activity;
-use crate::{
-    base::{turns, view::Person},
-    gateway::request::{
-        access::Caller,
-        context::RequestContext,
-        record::Recorder,
-        scan_report::{ScanReport, ScanTask},
-        state::SharedState,
-    },
+use crate::gateway::request::{
+    access::Caller,
+    context::RequestContext,
+    record::Recorder,
+    scan_report::{ScanReport, ScanTask},
+    state::SharedState,
 };
 use bytes::Bytes;
+use daemon_base::{turns, view::Person};
 use proto::{
     admit::{edited_target, target_of},
     audit::ScanVerdict,

@@ -2,7 +2,6 @@
 
 use super::checks::Checks;
 use crate::{
-    base::{bounds::Bound, clock, heap::rarely},
     gateway::request::{
         context::{Awaited, NeededFact, Room},
         error::LocalReply,
@@ -10,11 +9,12 @@ use crate::{
     },
     state::limiter::{ReserveError, Unspent},
 };
+use daemon_base::{bounds::Bound, clock, heap::rarely};
 use proto::{
     admit::{PaidCall, Subject, counts_in_flight},
-    limit::{Charge, Limit, Outcome},
     policy::{BUDGET_RULE, Budget, Charges, Code, Denial, Hold, Policy, Target},
 };
+use proto_ledger::limit::{Charge, Limit, Outcome};
 use std::time::Duration;
 
 impl Checks<'_> {
@@ -248,7 +248,7 @@ fn limit_denial<'a>(refused: &ReserveError, limit: &'a Limit, policy: &'a Policy
 #[inline(never)]
 fn without_quota(
     refused: ReserveError,
-    charges: &[proto::limit::Charge<'_>],
+    charges: &[proto_ledger::limit::Charge<'_>],
     policy: &Policy,
     denied: impl FnOnce(&Denial<'_>) -> LocalReply,
 ) -> LocalReply {

@@ -3,13 +3,14 @@
 use super::checks::Checks;
 use crate::{
     gateway::{request::context::NeededFact, route::Target},
-    servers::catalog::{CallGuess, Definition, Guess, Snapshot, has_blanket_hint},
+    servers::catalog::{Definition, Snapshot, guess_of, has_blanket_hint},
 };
 use proto::{
     decide::{Fact, Unknown},
     held::DoubtedTool,
     mcp::DefinitionKind,
     policy::{Rating, Risk, ToolRisk},
+    tool_risk::{CallGuess, Guess},
 };
 use std::{cell::OnceCell, sync::Arc};
 
@@ -128,6 +129,6 @@ impl Checks<'_> {
         {
             return Some(Arc::default());
         }
-        pins.rated_forms_beside(tool, digests.first()?, Guess::of_definition)
+        pins.rated_forms_beside(tool, digests.first()?, guess_of)
     }
 }

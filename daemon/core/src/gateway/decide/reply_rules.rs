@@ -2,10 +2,6 @@
 
 use super::facts::page_owner;
 use crate::{
-    base::{
-        clock,
-        view::{HttpTarget, PinMode, Server},
-    },
     gateway::{
         exchange::{Decision, Exchange, ExchangeKind, ReplyProgress, detached},
         request::error::LocalReply,
@@ -14,6 +10,10 @@ use crate::{
         catalog::{Tools, mildest_ratings},
         sessions::Session,
     },
+};
+use daemon_base::{
+    clock,
+    view::{HttpTarget, PinMode, Server},
 };
 use proto::{
     mcp::{self, DefinitionKind, PassedMethods},

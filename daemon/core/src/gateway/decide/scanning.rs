@@ -6,10 +6,6 @@
 
 use super::marking;
 use crate::{
-    base::{
-        clock,
-        view::{Scanner, View},
-    },
     gateway::request::{
         access::Caller,
         scan_report::{RefusalCause, ScanRefusal, ScanReport},
@@ -21,15 +17,19 @@ use crate::{
     },
 };
 use bytes::Bytes;
+use daemon_base::{
+    clock,
+    view::{Scanner, View},
+};
 use proto::{
     audit::{ScanNote, ScanVerdict},
-    id::RequestId,
     mask::{
         MaskSide, PLACEHOLDER_NOTE, TextSource, Unscannable, edit_texts, texts_in, with_note,
         with_placeholder,
     },
     policy::{Code, Policy, Scan},
 };
+use proto_ledger::id::RequestId;
 use std::{collections::HashMap, sync::Arc};
 
 /// The call whose texts are scanned.

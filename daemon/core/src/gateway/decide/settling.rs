@@ -2,12 +2,10 @@
 //! with a shell would run the command.
 
 use super::{checks::Checks, rating::Doubts};
-use crate::{
-    base::{
-        logs::tell_user,
-        sys::programs::{quoted, shell_word},
-    },
-    servers::catalog::Snapshot,
+use crate::servers::catalog::Snapshot;
+use daemon_base::{
+    logs::tell_user,
+    sys::programs::{quoted, shell_word},
 };
 use proto::{
     admin::sentences::is_about_guarded_path,

@@ -1,12 +1,10 @@
 //! Step-up: a call that a person's grant denies, and that a grant with one more scope would allow.
 
-use crate::{
-    base::view::View,
-    gateway::request::{
-        context::RequestContext,
-        error::{self, LocalReply},
-    },
+use crate::gateway::request::{
+    context::RequestContext,
+    error::{self, LocalReply},
 };
+use daemon_base::view::View;
 use proto::{
     admit::{Caller, Subject, admit},
     decide::{Facts, PolicyFacts},

@@ -1,26 +1,23 @@
 //! Batches (2025-03-26 alone): every message is decided about and forwarded by itself, in order; the replies are one stream.
 
 use super::one_stream::send_reply;
-use crate::{
-    base::tasks::spawn_local,
-    gateway::{
-        call::Request,
-        merge,
-        reply::{
-            body::{ResponseBody, event_stream, respond},
-            stream::KEEP_ALIVE,
-        },
-        request::{
-            context::RequestContext,
-            error::{self, LocalReply},
-            record::Recorder,
-            state::{SharedState, Worker},
-        },
-        route,
+use crate::gateway::{
+    call::Request,
+    merge,
+    reply::{
+        body::{ResponseBody, event_stream, respond},
+        stream::KEEP_ALIVE,
     },
-    net::http_io::Response,
+    request::{
+        context::RequestContext,
+        error::{self, LocalReply},
+        record::Recorder,
+        state::{SharedState, Worker},
+    },
+    route,
 };
 use bytes::Bytes;
+use daemon_base::{net::http_io::Response, tasks::spawn_local};
 use http::Method;
 use proto::scan::Envelope;
 use std::{pin::pin, rc::Rc};

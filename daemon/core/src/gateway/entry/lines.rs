@@ -10,9 +10,6 @@ mod remarks;
 
 use super::one_stream::{self, INTERNAL_ERROR, ReplyPart, ReplyReader, in_session};
 use crate::{
-    base::{
-        budget::BUDGET_POLL, drain::Phase, logs::tell_user, tasks::spawn_local, view::Credential,
-    },
     gateway::{
         call::Request,
         caller::identify,
@@ -32,6 +29,9 @@ use crate::{
     },
 };
 use bytes::Bytes;
+use daemon_base::{
+    budget::BUDGET_POLL, drain::Phase, logs::tell_user, tasks::spawn_local, view::Credential,
+};
 use http::Method;
 use proto::{
     http1::{FieldName, Fields},

@@ -2,7 +2,6 @@
 
 use super::one_stream::{self, ReplyPart, ReplyReader, in_session};
 use crate::{
-    base::{clock, tasks::spawn_local, view::Credential},
     gateway::{
         call::Request,
         caller::identify,
@@ -15,12 +14,13 @@ use crate::{
             state::{SharedState, Worker},
         },
     },
-    net::http_io::Response,
     servers::upstream::Upstreams,
 };
+use daemon_base::{clock, net::http_io::Response, tasks::spawn_local, view::Credential};
 use futures_util::future::LocalBoxFuture;
 use http::Method;
-use proto::{grant::TokenHash, http1::FieldName, id::RequestId, mcp};
+use proto::{grant::TokenHash, http1::FieldName, mcp};
+use proto_ledger::id::RequestId;
 use serde_json::{Value, json};
 use std::{rc::Rc, sync::Arc, time::Duration};
 use tokio::time::timeout_at;

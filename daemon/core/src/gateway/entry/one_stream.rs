@@ -6,7 +6,6 @@
 //! the session's own stream open. Their requests pass all stages, in the caller's name.
 
 use crate::{
-    base::clock,
     gateway::{
         call::Request,
         merge,
@@ -19,12 +18,12 @@ use crate::{
         },
         route,
     },
-    net::http_io::Response,
     servers::upstream::{
         client::throttling_advice,
         messages::{Messages, RESUME_FAILURES_MAX, is_media, may_resume_later},
     },
 };
+use daemon_base::{clock, net::http_io::Response};
 use http::{Method, StatusCode};
 use proto::{
     http1::FieldName,

@@ -3,11 +3,6 @@
 
 use super::one_stream::{self, SessionWatch};
 use crate::{
-    base::{
-        clock,
-        tasks::spawn_local,
-        view::{ALL_SERVERS, View},
-    },
     gateway::{
         SSE,
         call::{Request, own_stream, reject},
@@ -22,10 +17,15 @@ use crate::{
         },
         send::pass::{self, PassError, Passed},
     },
-    net::http_io::Response,
     servers::sessions::Ticket,
 };
 use bytes::Bytes;
+use daemon_base::{
+    clock,
+    net::http_io::Response,
+    tasks::spawn_local,
+    view::{ALL_SERVERS, View},
+};
 use http::Method;
 use proto::http1::FieldName;
 use std::{rc::Rc, sync::Arc};
@@ -54,7 +54,7 @@ impl Drop for Connected {
         let shared = &self.worker.shared;
         shared.sse_clients.remove(&self.key);
         // In a shutdown its calls may still finish.
-        if shared.drain.phase() < crate::base::drain::Phase::Stopping
+        if shared.drain.phase() < daemon_base::drain::Phase::Stopping
             && let Some(session) = &*self.session.borrow()
         {
             let worker = self.worker.clone();

@@ -2,7 +2,6 @@
 
 use super::{ClientLeft, detached::TaskRole};
 use crate::{
-    base::{bounds::Bounds, clock, local_arc::LocalArc},
     gateway::request::{
         access::Caller,
         state::{SharedState, Worker},
@@ -15,6 +14,7 @@ use crate::{
     },
 };
 use bytes::Bytes;
+use daemon_base::{bounds::Bounds, clock, local_arc::LocalArc};
 use proto::{
     admit::PaidCall,
     generation::Generation,

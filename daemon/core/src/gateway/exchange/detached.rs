@@ -14,7 +14,6 @@ pub use resume::resume_calls;
 
 use super::{Decision, Exchange, ExchangeKind};
 use crate::{
-    base::{clock, permit::Permit, tasks::spawn_local, view::Stops},
     gateway::request::{
         access::Caller,
         cut::CutWatch,
@@ -30,15 +29,15 @@ use crate::{
     },
 };
 use bytes::Bytes;
+use daemon_base::{clock, permit::Permit, tasks::spawn_local, view::Stops};
 use proto::{
     admit::named_tasks,
-    id::RequestId,
-    location::LOCATIONS_OWNER_MAX,
     mcp::{MODERN, TASKS_EXTENSION},
     replies::{Reading, result_label},
     scan::{Envelope, Kind, Value, reply::Sequel},
     tagged_id::tagged,
 };
+use proto_ledger::{id::RequestId, location::LOCATIONS_OWNER_MAX};
 use std::time::{Duration, Instant};
 use watch::{DetachedCall, ServerHandle};
 

@@ -2,11 +2,6 @@
 
 use super::{AfterClient, Exchange};
 use crate::{
-    base::{
-        clock,
-        drain::{Drain, Phase},
-        tasks::spawn_local,
-    },
     gateway::request::{
         error::{self, LocalReply},
         life::{CutCause, Duty, Ending},
@@ -18,7 +13,13 @@ use crate::{
     },
 };
 use bytes::Bytes;
-use proto::{limit::Outcome, policy::Code, tagged_id::tagged};
+use daemon_base::{
+    clock,
+    drain::{Drain, Phase},
+    tasks::spawn_local,
+};
+use proto::{policy::Code, tagged_id::tagged};
+use proto_ledger::limit::Outcome;
 use std::{mem::take, time::Instant};
 use tokio::time::timeout;
 

@@ -25,7 +25,7 @@ use super::request::{
     life::{CallState, CutCause},
     record::Recorder,
 };
-use crate::base::{clock, drain::Phase};
+use daemon_base::{clock, drain::Phase};
 use detached::TaskRole;
 use proto::{
     mask::Credentials,

@@ -1,10 +1,8 @@
 //! What changes while a call's reply arrives.
 
 use super::Receipt;
-use crate::{
-    base::local_arc::LocalArc,
-    gateway::request::{cut::CutWatch, life::CallState},
-};
+use crate::gateway::request::{cut::CutWatch, life::CallState};
+use daemon_base::local_arc::LocalArc;
 use proto::{mask::Credential, policy::Policy, replies::ReplyRules};
 use std::{cell::Cell, future::poll_fn, pin::Pin, rc::Rc, sync::Arc, task::Poll, time::Instant};
 

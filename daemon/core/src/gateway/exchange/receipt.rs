@@ -2,11 +2,9 @@
 //! done.
 
 use super::{CallResources, Exchange};
-use crate::{
-    base::{budget::UNCOUNTED_BYTES, permit::Permit},
-    gateway::request::life::Ending,
-};
-use proto::limit::Outcome;
+use crate::gateway::request::life::Ending;
+use daemon_base::{budget::UNCOUNTED_BYTES, permit::Permit};
+use proto_ledger::limit::Outcome;
 use std::{cell::Cell, rc::Rc};
 
 /// An exchange and the delivery of its reply share this. The call is over when both have let go.

@@ -2,7 +2,6 @@
 
 use super::{rounds::Rounds, webhook::Unsubscription};
 use crate::{
-    base::permit::Permit,
     gateway::route::OwnMessage,
     servers::{
         sessions::{Registration, RequestInFlight, ServerLink, ServerRoute, Slot, Unavailable},
@@ -14,6 +13,7 @@ use crate::{
     state::marks::Working,
 };
 use bytes::Bytes;
+use daemon_base::permit::Permit;
 use proto::{held::ForwardedCall, http1::Fields};
 use smallvec::SmallVec;
 use std::{net::SocketAddr, sync::Arc};

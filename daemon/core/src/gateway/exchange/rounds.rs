@@ -2,19 +2,17 @@
 //! not know that, so the gateway does it in its place. Each further round is a body of events that `relay` reads like any other:
 //! first the questions, as requests to the client, and then the server's reply to the repeated request.
 
-use crate::{
-    base::{clock, tasks::spawn_local},
-    servers::{
-        sessions::ServerLink,
-        upstream::{
-            Body, Call, Context, Error,
-            bridge::Requester,
-            client::Client,
-            messages::{Messages, event},
-        },
+use crate::servers::{
+    sessions::ServerLink,
+    upstream::{
+        Body, Call, Context, Error,
+        bridge::Requester,
+        client::Client,
+        messages::{Messages, event},
     },
 };
 use bytes::Bytes;
+use daemon_base::{clock, tasks::spawn_local};
 use proto::{
     mcp::{
         self,

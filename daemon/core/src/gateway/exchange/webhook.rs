@@ -3,13 +3,11 @@
 //! An error for the client would not be enough, because the server posts to the webhook by itself.
 
 use super::Decision;
-use crate::{
-    base::{clock, tasks::spawn_local},
-    servers::{
-        sessions::ServerLink,
-        upstream::{Call, Context, Error, bridge::Requester, messages::Messages},
-    },
+use crate::servers::{
+    sessions::ServerLink,
+    upstream::{Call, Context, Error, bridge::Requester, messages::Messages},
 };
+use daemon_base::{clock, tasks::spawn_local};
 use proto::{
     http1::FieldName,
     mcp::{Method, events},

@@ -2,7 +2,6 @@
 
 use super::{members::Members, names, resources, search, single::Change};
 use crate::{
-    base::{heap::rarely, view::Binding},
     gateway::{
         request::{
             context::RequestContext,
@@ -13,12 +12,13 @@ use crate::{
     servers::catalog::ListKind,
 };
 use bytes::Bytes;
+use daemon_base::{heap::rarely, view::Binding};
 use proto::{
     http1::FieldName,
-    id::ServerName,
     mcp::{Named, apps, bridge::with_params, merged},
     scan::{Envelope, unprefix::Unprefixing},
 };
+use proto_ledger::id::ServerName;
 
 /// A server, and how the message must change for it.
 pub type Choice = (ServerName, Change);

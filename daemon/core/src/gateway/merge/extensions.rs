@@ -1,13 +1,11 @@
 //! Which servers of an endpoint have Skills and Events, and so are asked for those lists.
 
 use super::{instructions::DISCOVER, members::Members, skills};
-use crate::{
-    base::view::Binding,
-    servers::{
-        catalog::ListKind,
-        upstream::pages::{PageFailure, page_in},
-    },
+use crate::servers::{
+    catalog::ListKind,
+    upstream::pages::{PageFailure, page_in},
 };
+use daemon_base::view::Binding;
 use proto::{
     mcp::{Era, events, skills::SkillSupport},
     scan::Object,

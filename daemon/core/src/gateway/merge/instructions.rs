@@ -9,13 +9,13 @@ use super::{
     members::{ClientInfo, Members},
 };
 use crate::{
-    base::{
-        clock,
-        tasks::spawn_local,
-        view::{Binding, PinMode, Server, State},
-    },
     gateway::request::{account, state::SharedState},
     servers::catalog::{Instructions, LIST_WAIT, List, ListForm, ListId, ListKind},
+};
+use daemon_base::{
+    clock,
+    tasks::spawn_local,
+    view::{Binding, PinMode, Server, State},
 };
 use futures_util::future::join_all;
 use proto::{

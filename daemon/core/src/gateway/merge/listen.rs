@@ -14,7 +14,6 @@ use super::{
     session,
 };
 use crate::{
-    base::{clock, heap::apart, view::Binding},
     gateway::{
         call::{Request, own_stream},
         caller::identify,
@@ -27,7 +26,6 @@ use crate::{
         },
         route::ClientProtocol,
     },
-    net::http_io::Response,
     servers::{
         catalog::{LIST_WAIT, ListKind},
         sessions::Session,
@@ -35,6 +33,7 @@ use crate::{
     },
 };
 use cursor::StreamCursor;
+use daemon_base::{clock, heap::apart, net::http_io::Response, view::Binding};
 use foldhash::quality::FixedState;
 use futures_util::{
     StreamExt,

@@ -2,13 +2,13 @@
 
 use super::{members::Members, owners::Prefixes, skills};
 use crate::{
-    base::{hash::fingerprint, view::Binding},
     gateway::request::{
         error::{self, LocalReply},
         record::Recorder,
     },
     servers::catalog::{FetchedList, ListEntry, ListKind},
 };
+use daemon_base::{hash::fingerprint, view::Binding};
 use foldhash::fast::RandomState;
 use futures_util::future::join_all;
 use http::Method;

@@ -2,12 +2,6 @@
 
 use super::{extensions, instructions, reuse::Reuse, session};
 use crate::{
-    base::{
-        clock,
-        drain::{Drain, Phase},
-        permit::Permits,
-        view::{Binding, Endpoint, State},
-    },
     gateway::{
         call::{self, Request},
         caller::identify,
@@ -17,7 +11,6 @@ use crate::{
         },
         route::ClientProtocol,
     },
-    net::http_io::Response,
     servers::{
         catalog::{FetchedList, LIST_WAIT, ListForm, ListId, ListKind, Listing},
         sessions::{Claims, Session, Unavailable},
@@ -27,6 +20,13 @@ use crate::{
         },
     },
     state::peers::Lister,
+};
+use daemon_base::{
+    clock,
+    drain::{Drain, Phase},
+    net::http_io::Response,
+    permit::Permits,
+    view::{Binding, Endpoint, State},
 };
 use futures_util::{FutureExt, StreamExt, stream::FuturesUnordered};
 use http::Method;

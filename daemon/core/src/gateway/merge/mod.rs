@@ -35,15 +35,13 @@ use super::{
     route::{self, ClientProtocol, OwnMessage},
     send::pass,
 };
-use crate::{
-    base::{
-        budget::HeldBytes,
-        heap::{apart, rarely},
-    },
-    net::http_io::Response,
-    servers::{catalog::ListKind, sessions::Session},
-};
+use crate::servers::{catalog::ListKind, sessions::Session};
 use bytes::Bytes;
+use daemon_base::{
+    budget::HeldBytes,
+    heap::{apart, rarely},
+    net::http_io::Response,
+};
 use http::Method;
 use members::{ClientInfo, Members};
 use proto::{

@@ -6,10 +6,10 @@ use super::{
     owners::{Name, is_bare, rest},
 };
 use crate::{
-    base::{heap::rarely, view::Binding},
     gateway::request::error::{self, Rejection},
     servers::catalog::{ListKind, Listing, may_be_shortened},
 };
+use daemon_base::{heap::rarely, view::Binding};
 use proto::mcp::APPS_EXTENSION;
 use std::{borrow::Cow, sync::Arc};
 

@@ -1,10 +1,8 @@
 //! Whose a name is in a list: by its prefix, or else the server's that had it first.
 
 use super::members::Members;
-use crate::{
-    base::view::Binding,
-    servers::catalog::{ListEntry, ListKind, NameKey, may_be_shortened},
-};
+use crate::servers::catalog::{ListEntry, ListKind, NameKey, may_be_shortened};
+use daemon_base::view::Binding;
 use futures_util::future::join_all;
 use std::collections::{HashMap, HashSet};
 

@@ -2,10 +2,8 @@
 //! it may contain a secret.
 
 use super::{lists::Lists, members::Members};
-use crate::{
-    base::view::Binding,
-    servers::catalog::{ListEntry, ListKind},
-};
+use crate::servers::catalog::{ListEntry, ListKind};
+use daemon_base::view::Binding;
 use proto::{
     mcp::{apps::is_page, skills},
     scan::Value,

@@ -11,16 +11,16 @@
 
 use super::members::Members;
 use crate::{
-    base::{
-        clock,
-        tasks::spawn_local,
-        view::{Binding, OAuthMode, PinMode, State},
-    },
     gateway::call::facts,
     servers::{
         catalog::{FetchedList, ListId, ListKind, ListVersion, Listing, ReuseTerms},
         upstream::bridge::StreamState,
     },
+};
+use daemon_base::{
+    clock,
+    tasks::spawn_local,
+    view::{Binding, OAuthMode, PinMode, State},
 };
 use proto::mcp::Era;
 use std::{

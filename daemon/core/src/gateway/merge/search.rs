@@ -6,10 +6,10 @@ use super::{
     names,
 };
 use crate::{
-    base::view::Binding,
     gateway::request::error::{self, LocalReply, Rejection},
     servers::catalog::{ListKind, Listing, ranked},
 };
+use daemon_base::view::Binding;
 use proto::{
     mcp::{Era, bridge::with_params},
     scan::{Envelope, Value, value::Type},

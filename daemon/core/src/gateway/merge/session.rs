@@ -7,7 +7,6 @@ use super::{
     members::{ClientInfo, Members},
 };
 use crate::{
-    base::{tasks::spawn_local, view::Binding},
     gateway::{
         call::Request,
         request::{context::RequestContext, headers, state::Worker},
@@ -23,6 +22,7 @@ use crate::{
     },
 };
 use bytes::Bytes;
+use daemon_base::{tasks::spawn_local, view::Binding};
 use futures_util::future::{OptionFuture, join_all};
 use proto::{
     mcp::{self, bridge::LogLevel},

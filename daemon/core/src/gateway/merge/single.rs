@@ -2,7 +2,6 @@
 
 use super::{choose::Choice, session};
 use crate::{
-    base::{budget::HeldBytes, clock, heap::rarely},
     gateway::{
         call::{self, NextStep, Request, reject},
         caller::identify,
@@ -19,10 +18,10 @@ use crate::{
         },
         route::ClientProtocol,
     },
-    net::http_io::Response,
     servers::sessions::Session,
 };
 use bytes::{Buf, Bytes, BytesMut};
+use daemon_base::{budget::HeldBytes, clock, heap::rarely, net::http_io::Response};
 use http::Method;
 use proto::{
     admit::{self, Subject},

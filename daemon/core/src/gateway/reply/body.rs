@@ -8,16 +8,13 @@ pub use delivery::{Delivery, Recipient};
 pub use json::{JsonBody, Passing};
 pub use nested::{ReplySource, messages, pipe, send_event};
 
-use crate::{
-    base::{drain::Phase, tasks::spawn_local},
-    gateway::request::{
-        error::LocalReply,
-        life::Ending,
-        state::{Cut, EventSender, QueuedEvent, Worker},
-    },
-    net::http_io::Response,
+use crate::gateway::request::{
+    error::LocalReply,
+    life::Ending,
+    state::{Cut, EventSender, QueuedEvent, Worker},
 };
 use bytes::Bytes;
+use daemon_base::{drain::Phase, net::http_io::Response, tasks::spawn_local};
 use futures_util::future::LocalBoxFuture;
 use http::StatusCode;
 use proto::http1::FieldName;

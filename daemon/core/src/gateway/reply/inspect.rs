@@ -1,7 +1,6 @@
 //! Acts on what the reader of replies finds: settles the charges, moves the deadline, and notes tools, links and claims.
 
 use crate::{
-    base::{clock, turns},
     gateway::{
         decide::{outgoing, reply_rules},
         exchange::{Continuation, Decision, Exchange, MARKS_UNRENEWED, detached::TaskRole},
@@ -11,6 +10,7 @@ use crate::{
     servers::upstream::Body,
 };
 use bytes::Bytes;
+use daemon_base::{clock, turns};
 use proto::{
     admit::PaidCall,
     held::ForwardedCall,

@@ -16,7 +16,6 @@ use crate::{
             unconnected,
         },
     },
-    net::http_io::Response,
     servers::upstream::{
         self, Body, ErrorKind,
         client::{is_busy, may_be_mismatch},
@@ -26,6 +25,7 @@ use crate::{
     },
 };
 use bytes::Bytes;
+use daemon_base::net::http_io::Response;
 use http::StatusCode;
 use proto::{
     http1::{FieldName, Fields},

@@ -1,7 +1,6 @@
 //! Holds back what the reader of replies has let pass, until outside scanners have read it.
 
 use crate::{
-    base::clock,
     gateway::{
         decide::scanning::Scanning,
         exchange::{Decision, Exchange},
@@ -10,10 +9,10 @@ use crate::{
     rules::scanners::HARMLESS,
 };
 use bytes::Bytes;
+use daemon_base::clock;
 use futures_util::{FutureExt, future::LocalBoxFuture};
 use proto::{
     audit::{ScanNote, ScanVerdict},
-    id::RequestId,
     mask::{MaskSide, TextSource},
     policy::{Policy, Scan},
     replies::{
@@ -24,6 +23,7 @@ use proto::{
         sse::{self, Event},
     },
 };
+use proto_ledger::id::RequestId;
 use serde_json::json;
 use std::{
     rc::Rc,

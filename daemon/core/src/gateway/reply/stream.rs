@@ -17,12 +17,6 @@ pub use framing::Framing;
 
 use super::inspect::{self, ReadAside};
 use crate::{
-    base::{
-        budget::{HeldBytes, UNCOUNTED_BYTES},
-        clock,
-        heap::rarely,
-        turns,
-    },
     gateway::{
         exchange::{Exchange, ExchangeKind},
         request::{
@@ -35,6 +29,12 @@ use crate::{
 use account::AccountWatch;
 use bytes::Bytes;
 use changes::{Reevaluation, reevaluate, reevaluate_if_stale};
+use daemon_base::{
+    budget::{HeldBytes, UNCOUNTED_BYTES},
+    clock,
+    heap::rarely,
+    turns,
+};
 use end::{DRAINED, End, GONE, NEW_RULES};
 use interrupts::{Interrupt, Interrupts};
 use proto::replies::{Reader, Reading};

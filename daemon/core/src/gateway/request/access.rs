@@ -3,15 +3,6 @@
 use super::error::{self, Rejection};
 use crate::{
     auth::identity::Person,
-    base::{
-        bounds::Bounds,
-        budget::ByteShare,
-        local_arc::LastArc,
-        metrics::ServerMetrics,
-        permit::{Permits, SpreadPermits},
-        seal,
-        view::{AccessDenied, Credential, Grant, Server},
-    },
     servers::{
         catalog::{Catalog, ListConnection, ListReader, ReaderKey, Snapshot, Stamp},
         sessions::{LastKey, Session, Sessions},
@@ -19,12 +10,17 @@ use crate::{
     },
     state::pins::{Pins, ToolPins},
 };
-use proto::{
-    held::Origin,
-    id::{GrantId, ServerName},
-    mcp::DefinitionKind,
-    policy::Policy,
+use daemon_base::{
+    bounds::Bounds,
+    budget::ByteShare,
+    local_arc::LastArc,
+    metrics::ServerMetrics,
+    permit::{Permits, SpreadPermits},
+    seal,
+    view::{AccessDenied, Credential, Grant, Server},
 };
+use proto::{held::Origin, mcp::DefinitionKind, policy::Policy};
+use proto_ledger::id::{GrantId, ServerName};
 use std::{cell::RefCell, rc::Rc, sync::Arc};
 
 /// Most servers of an endpoint at which a caller is remembered.

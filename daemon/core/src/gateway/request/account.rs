@@ -2,18 +2,18 @@
 //! copy, so a call can carry no other credential than its caller's.
 
 use super::{access::Caller, context::RequestContext};
-use crate::{
-    auth::credentials::{grant_holder, person_holder},
-    base::{
-        hash::sha256,
-        view::{Account, CallerHeader, Hidden, HttpTarget, Person, Server, ServerAuth},
-    },
-};
+use crate::auth::credentials::{grant_holder, person_holder};
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
+use daemon_base::{
+    hash::sha256,
+    view::{Account, CallerHeader, Hidden, HttpTarget, Person, Server, ServerAuth},
+};
 use http::HeaderName;
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
-use proto::http1::{Field, Fields};
-use proto::oauth::ACCESS_PREFIX;
+use proto::{
+    http1::{Field, Fields},
+    oauth::ACCESS_PREFIX,
+};
 use serde_json::Value;
 use std::{borrow::Cow, collections::BTreeSet, rc::Rc};
 

@@ -8,12 +8,10 @@ use super::{
     context::ConnectionInfo,
     error::LocalReply,
 };
-use crate::{
-    base::{
-        local_arc::LocalArc,
-        view::{ActiveView, View},
-    },
-    servers::sessions::Sessions,
+use crate::servers::sessions::Sessions;
+use daemon_base::{
+    local_arc::LocalArc,
+    view::{ActiveView, View},
 };
 use foldhash::fast::RandomState;
 use http::Uri;

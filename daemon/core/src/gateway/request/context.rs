@@ -5,7 +5,6 @@ use super::{
     scan_report::{ScanReport, ScanTask},
 };
 use crate::{
-    base::{clock, local_arc::LocalArc, permit::Permit, view::View},
     servers::{
         catalog::{ReaderKey, Stamp},
         upstream::bridge::Bridge,
@@ -13,19 +12,16 @@ use crate::{
     state::peers::Lister,
 };
 use bytes::Bytes;
-use proto::limit::CounterKey;
+use daemon_base::{clock, local_arc::LocalArc, permit::Permit, view::View};
 use proto::{
     decide::Answer,
     held::Clearance,
     http1::Fields,
-    id::NodeId,
-    marks,
     mcp::{DefinitionKind, Era},
     policy::InnerTool,
-    time::Now,
 };
-use std::time::Duration;
-use std::{net::SocketAddr, rc::Rc, sync::Arc};
+use proto_ledger::{id::NodeId, limit::CounterKey, marks, time::Now};
+use std::{net::SocketAddr, rc::Rc, sync::Arc, time::Duration};
 
 /// The two addresses of a client's connection.
 #[derive(Clone, Copy, Debug)]

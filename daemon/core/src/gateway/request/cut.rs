@@ -6,7 +6,7 @@ use super::{
     state::SharedState,
     stopped::{covers, cuts},
 };
-use crate::base::{
+use daemon_base::{
     clock,
     drain::{Drain, Phase},
     view::{AccessDenied, View},

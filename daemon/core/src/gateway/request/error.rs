@@ -1,21 +1,19 @@
 //! The gateway's own replies, as data: one row for each way in which a request is rejected.
 
-use crate::{
-    base::bounds::Bound,
-    servers::{
-        sessions::Unavailable,
-        upstream::{self, ErrorKind},
-    },
+use crate::servers::{
+    sessions::Unavailable,
+    upstream::{self, ErrorKind},
 };
 use bytes::Bytes;
+use daemon_base::bounds::Bound;
 use http::StatusCode;
 use proto::{
-    id::RequestId,
     mcp::{self, Era},
     policy::{Code, Denial},
     replies,
     scan::{Kind, Reason, Refusal},
 };
+use proto_ledger::id::RequestId;
 
 /// JSON-RPC code where a session is missing or gone, or a bound of the gateway is reached.
 const RPC_GATEWAY: i64 = -32000;

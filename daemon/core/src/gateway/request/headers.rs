@@ -1,7 +1,7 @@
 //! Which headers a request must have, and which of them travel: up to the server, and back to the client.
 
 use super::error::{self, LocalReply, Rejection};
-use crate::base::bounds::Bounds;
+use daemon_base::bounds::Bounds;
 use proto::{
     grant::is_token_shaped,
     http1::{Field, FieldName, Fields},

@@ -1,12 +1,8 @@
 //! What the hook has done about a call, which the `wrap` that gets the call does not repeat.
 
-use crate::base::hash::fingerprint;
-use proto::{
-    admit::counts_in_flight,
-    limit::{Charge, Scope},
-    policy::Hold,
-    scan::Envelope,
-};
+use daemon_base::hash::fingerprint;
+use proto::{admit::counts_in_flight, policy::Hold, scan::Envelope};
+use proto_ledger::limit::{Charge, Scope};
 use serde::{Deserialize, Serialize};
 
 /// Gives the receipt of a call, once.

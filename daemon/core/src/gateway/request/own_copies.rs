@@ -3,9 +3,9 @@
 //! A call keeps parts of its server's configuration, each behind a count of references. With a copy
 //! for each thread, no other thread writes those counts.
 
-use crate::base::view::Server;
+use daemon_base::view::Server;
 use foldhash::fast::RandomState;
-use proto::id::ServerName;
+use proto_ledger::id::ServerName;
 use std::{cell::RefCell, collections::HashMap, sync::Arc};
 use thread_local::ThreadLocal;
 

@@ -11,26 +11,20 @@ use super::{
     access::Caller, context::RequestContext, error::LocalReply, sole_client::RequestReport,
     state::Worker,
 };
-use crate::{
+use crate::{servers::sessions::Session, spans::Trace, state::limiter::Reservation};
+use daemon_base::{
     audit::{Audit, AuditPermit},
-    base::{
-        clock,
-        heap::{boxed, rarely},
-    },
-    servers::sessions::Session,
-    spans::Trace,
-    state::limiter::Reservation,
+    clock,
+    heap::{boxed, rarely},
 };
 use http::Method;
 use proto::{
     audit::{ArgumentKeys, Record, bounded_tool},
-    id::RequestId,
-    limit::Outcome,
     mcp::{Era, MODERN},
     replies::result_label,
     scan::{Envelope, Kind},
-    time::Now,
 };
+use proto_ledger::{id::RequestId, limit::Outcome, time::Now};
 use std::rc::Rc;
 use tokio::task::JoinHandle;
 

@@ -6,7 +6,8 @@ use super::{
     headers,
     state::SharedState,
 };
-use crate::base::{
+use bytes::{Bytes, BytesMut};
+use daemon_base::{
     bounds::Bounds,
     budget::{BudgetExceeded, HeldBytes, UNCOUNTED_BYTES},
     clock,
@@ -14,7 +15,6 @@ use crate::base::{
     metrics::Stage,
     turns,
 };
-use bytes::{Bytes, BytesMut};
 use http_body::Body as HttpBody;
 use http_body_util::BodyExt;
 use proto::scan::{Body, Envelope, Sender};
@@ -119,7 +119,7 @@ async fn collect<B>(
     announced: usize,
     mut held: HeldBytes,
     bounds: &Bounds,
-    grant: &proto::id::GrantId,
+    grant: &proto_ledger::id::GrantId,
 ) -> Result<Received, LocalReply>
 where
     B: HttpBody<Data = Bytes> + Unpin,
@@ -191,7 +191,7 @@ fn too_large(bounds: &Bounds) -> LocalReply {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::base::budget::ByteBudget;
+    use daemon_base::budget::ByteBudget;
     use futures_util::{FutureExt, StreamExt, stream};
     use std::{cell::Cell, convert::Infallible};
 
@@ -203,7 +203,7 @@ mod tests {
             Ok::<_, Infallible>(hyper::body::Frame::data(Bytes::from(vec![b' '; 64 << 10])))
         });
         let mut body = http_body_util::StreamBody::new(frames);
-        let grant = proto::id::GrantId::new("agent");
+        let grant = proto_ledger::id::GrantId::new("agent");
         let share = ByteBudget::default().share(&grant);
         let bounds = Bounds::default();
         let mut reading = pin!(collect(&mut body, 1 << 20, share.hold(), &bounds, &grant));
@@ -218,7 +218,7 @@ mod tests {
     #[tokio::test]
     async fn the_large_bodies_of_a_grant_are_completed_one_after_the_other() {
         let reads = std::cell::RefCell::new(Vec::new());
-        let grant = proto::id::GrantId::new("agent");
+        let grant = proto_ledger::id::GrantId::new("agent");
         let (share, bounds) = (ByteBudget::default().share(&grant), Bounds::default());
         let read = async |name: char| {
             let frames = stream::iter(0..5).map(|_| {

@@ -1,16 +1,14 @@
 //! Runs the checks that show whether scanners are reading, and tells `status` their outcome.
 
 use super::state::Worker;
-use crate::{
-    base::{
-        clock,
-        tasks::spawn_local,
-        view::{Scanner, View},
-    },
-    rules::{
-        outages::Outsider,
-        scanners::{self, NoVerdict},
-    },
+use crate::rules::{
+    outages::Outsider,
+    scanners::{self, NoVerdict},
+};
+use daemon_base::{
+    clock,
+    tasks::spawn_local,
+    view::{Scanner, View},
 };
 use std::rc::Rc;
 

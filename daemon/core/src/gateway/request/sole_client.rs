@@ -7,32 +7,33 @@
 
 use super::hook_receipt::{HookReceipt, ReceiptSource};
 use crate::{
-    audit::DirectoryTrail,
     auth::credentials::SharedSignIn,
-    base::{
-        clock,
-        logs::tell_user,
-        metrics::{HTTP_ERROR, THROTTLED},
-        sys::{desktop, programs},
-        tasks::spawn,
-    },
-    lock,
     servers::{
         sessions::Access,
         upstream::{Connection, duplex::CANCEL_GRACE},
     },
     state::{limiter::Reservation, pins::Pins},
 };
+use daemon_base::{
+    audit::DirectoryTrail,
+    clock, lock,
+    logs::tell_user,
+    metrics::{HTTP_ERROR, THROTTLED},
+    sys::{desktop, programs},
+    tasks::spawn,
+};
 use proto::{
     admin::pins::Settlement,
     admit::Subject,
-    approval::{Approval, ApprovalId},
     audit::{Operation, Record},
     held::{DoubtedTool, Notice, headline},
-    id::ServerName,
     mcp::{self, Era, Violation},
     policy::{BASELINE_RULE, POSTURE_RULE},
     scan::{Envelope, Kind},
+};
+use proto_ledger::{
+    approval::{Approval, ApprovalId},
+    id::ServerName,
 };
 use std::{
     cell::{Cell, OnceCell, RefCell},

@@ -10,24 +10,10 @@ use super::{
     tenancy::Tenancy,
 };
 use crate::{
-    audit::Audit,
     auth::{
         credentials::Credentials,
         identity::{Identities, TokenError},
         own_tokens::OwnTokens,
-    },
-    base::{
-        attempts::Attempts,
-        bounds::Bounds,
-        budget::ByteBudget,
-        clock,
-        drain::Drain,
-        freshness::Freshness,
-        metrics::Metrics,
-        permit::{Permit, Permits, PermitsBy, SpreadPermits, SpreadPermitsBy},
-        seal::Sealer,
-        tasks::{spawn, spawn_local},
-        view::{ActiveView, Person, View},
     },
     rules::{
         approvals::ApprovalStore,
@@ -51,8 +37,22 @@ use crate::{
     },
 };
 use bytes::Bytes;
+use daemon_base::{
+    attempts::Attempts,
+    audit::Audit,
+    bounds::Bounds,
+    budget::ByteBudget,
+    clock,
+    drain::Drain,
+    freshness::Freshness,
+    metrics::Metrics,
+    permit::{Permit, Permits, PermitsBy, SpreadPermits, SpreadPermitsBy},
+    seal::Sealer,
+    tasks::{spawn, spawn_local},
+    view::{ActiveView, Person, View},
+};
 use dashmap::DashMap;
-use proto::{
+use proto_ledger::{
     id::{GrantId, ServerName},
     time::Now,
 };

@@ -5,16 +5,16 @@
 //! over HTTP+SSE, can be ended only together with that stream.
 
 use super::{access::Caller, error::LocalReply, state::SharedState};
-use crate::base::{
+use daemon_base::{
     clock,
     view::{Stop, StopSubject, StopTarget, Stops, View},
 };
 use proto::{
-    id::RequestId,
     mcp::Era,
     policy::{Code, Denial},
     scan::Envelope,
 };
+use proto_ledger::id::RequestId;
 
 /// What a client reads in the place of the reply to a call that was cut.
 pub const CUT: &str = "An operator has ended this call while it ran: it may have been executed";

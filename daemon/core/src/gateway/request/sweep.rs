@@ -2,11 +2,12 @@
 //! with the number of grants.
 
 use super::state::{SharedState, SweepState};
-use crate::{
-    base::view::{View, split_grant_id},
+use daemon_base::{
     lock,
+    view::{View, split_grant_id},
 };
-use proto::{id::ServerName, scan::KnownList, time::Now};
+use proto::scan::KnownList;
+use proto_ledger::{id::ServerName, time::Now};
 
 /// How often the lists of all readers are looked at under one view, nanoseconds.
 const LISTS_EVERY_NS: u64 = 60_000_000_000;
@@ -33,7 +34,7 @@ fn take_turn(due_ns: &mut u64, every_ns: u64, now: Now) -> bool {
 impl SharedState {
     /// Closes idle sessions and those whose grant or server is gone, and forgets empty counters. Called every few seconds.
     pub fn sweep(&self, now: Now) {
-        crate::audit::read::blocks::sweep();
+        daemon_base::audit::read::blocks::sweep();
         let Some(view) = self.views.load() else {
             return;
         };

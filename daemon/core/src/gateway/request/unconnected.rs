@@ -11,13 +11,13 @@ use crate::{
         Problem,
         stand_in::{self, CONNECT, Invitation, Subscription},
     },
-    base::{
-        clock,
-        logs::tell_user,
-        tasks::spawn_local,
-        view::{Account, HttpTarget, OAuthMode},
-    },
     servers::upstream::{Body, Reply, messages::event},
+};
+use daemon_base::{
+    clock,
+    logs::tell_user,
+    tasks::spawn_local,
+    view::{Account, HttpTarget, OAuthMode},
 };
 use proto::{
     http1::FieldName,

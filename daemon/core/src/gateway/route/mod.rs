@@ -17,7 +17,6 @@ use super::request::{
 };
 use crate::{
     auth::credentials::stand_in,
-    base::clock,
     servers::{
         catalog::ListConnection,
         sessions::{
@@ -28,13 +27,14 @@ use crate::{
     },
     state::peers::Lister,
 };
+use daemon_base::clock;
 use http::Method;
 use proto::{
     generation::Generation,
-    id::NodeId,
     mcp::{Capabilities, Era, MODERN, bridge::LogLevel},
     scan::{Envelope, Kind},
 };
+use proto_ledger::id::NodeId;
 use protocol::{is_listing, question_id};
 use std::time::Duration;
 use tokio::time::timeout;

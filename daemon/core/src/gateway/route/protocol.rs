@@ -1,7 +1,6 @@
 //! The era of a request, its session, and whose connection it takes.
 
 use crate::{
-    base::hash::sha256,
     gateway::request::{
         access::Caller,
         context::RequestContext,
@@ -13,6 +12,7 @@ use crate::{
     },
     servers::sessions::{Access, ConnectionOwner, Session, Ticket},
 };
+use daemon_base::hash::sha256;
 use proto::{
     http1::FieldName,
     mcp::{self, Capabilities, Era, merged},

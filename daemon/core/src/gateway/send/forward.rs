@@ -2,14 +2,8 @@
 
 use super::{initialize::initialize, param_headers};
 use crate::{
-    base::{
-        heap::{apart, rarely},
-        metrics::Stage,
-        tasks::spawn_local,
-    },
     gateway::{
-        decide::Admitted,
-        decide::reply_rules,
+        decide::{Admitted, reply_rules},
         exchange::{
             Decision, Exchange, ExchangeKind, Outgoing, affinity, detached::TaskRole,
             unless_abandoned,
@@ -31,13 +25,18 @@ use crate::{
         },
     },
 };
+use daemon_base::{
+    heap::{apart, rarely},
+    metrics::Stage,
+    tasks::spawn_local,
+};
 use futures_util::future::OptionFuture;
 use http::StatusCode;
 use proto::{
     http1::FieldName,
-    limit::Outcome,
     mcp::{self, Era},
 };
+use proto_ledger::limit::Outcome;
 use std::{future::poll_fn, mem::take, pin::pin};
 use tokio::{
     sync::{mpsc, watch},

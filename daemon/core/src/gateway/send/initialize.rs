@@ -1,10 +1,6 @@
 //! Begins a session: at the server if that has sessions for single clients, otherwise in the id alone.
 
 use crate::{
-    base::{
-        clock,
-        view::{PinMode, State},
-    },
     gateway::{
         exchange::{Decision, ReplyProgress},
         request::{
@@ -22,6 +18,10 @@ use crate::{
             messages::Messages,
         },
     },
+};
+use daemon_base::{
+    clock,
+    view::{PinMode, State},
 };
 use http::StatusCode;
 use proto::{

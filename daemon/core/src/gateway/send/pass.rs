@@ -1,11 +1,6 @@
 //! Passes a request on to another node, which identifies, decides, charges and records it as if its client had come there.
 
 use crate::{
-    base::{
-        clock,
-        drain::{Drain, Phase},
-        permit::Permit,
-    },
     gateway::{
         reply::body::ResponseBody,
         request::{
@@ -16,21 +11,26 @@ use crate::{
             state::{Cut, SharedState, Worker},
         },
     },
-    net::{
-        http_client::{HttpBody, send_over},
-        http_io::Response,
-    },
     servers::upstream::messages::{event, is_media},
     state::peers::{Preface, Unreached},
 };
 use bytes::Bytes;
+use daemon_base::{
+    clock,
+    drain::{Drain, Phase},
+    net::{
+        http_client::{HttpBody, send_over},
+        http_io::Response,
+    },
+    permit::Permit,
+};
 use futures_util::{FutureExt, future::join_all};
 use http::Method;
 use proto::{
     http1::{FieldName, RequestHead},
-    id::NodeId,
     mcp,
 };
+use proto_ledger::id::NodeId;
 
 use std::{future::poll_fn, rc::Rc, time::Duration};
 use tokio::time::{sleep, timeout};
@@ -217,7 +217,7 @@ async fn next(body: &mut HttpBody) -> Option<Result<Bytes, Cut>> {
 
 /// Sends a short message of a session to the other nodes too, any of which may have its calls.
 pub async fn to_all_nodes(shared: &SharedState, context: &RequestContext, body: &Bytes) {
-    if context.connection.via.is_some() || body.len() > crate::base::budget::UNCOUNTED_BYTES {
+    if context.connection.via.is_some() || body.len() > daemon_base::budget::UNCOUNTED_BYTES {
         return;
     }
     let others = shared.peers.others().await.into_iter();

@@ -1,17 +1,13 @@
 //! The end of a session at an endpoint for several servers.
 
 use super::*;
-use crate::{
-    base::{clock, view::Endpoint},
-    servers::{
-        catalog::{ListForm, ListId, Listing},
-        sessions::{Access, ConnectionOwner, Holder, LastKey, Session, Whereabouts},
-    },
+use crate::servers::{
+    catalog::{ListForm, ListId, Listing},
+    sessions::{Access, ConnectionOwner, Holder, LastKey, Session, Whereabouts},
 };
-use proto::{
-    id::{GrantId, ServerName},
-    mcp::{LEGACY, bridge::LogLevel},
-};
+use daemon_base::{clock, view::Endpoint};
+use proto::mcp::{LEGACY, bridge::LogLevel};
+use proto_ledger::id::{GrantId, ServerName};
 use serde_json::{Value, json};
 use std::cell::Cell;
 use tokio::{

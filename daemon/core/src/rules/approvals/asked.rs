@@ -1,8 +1,8 @@
 //! The calls behind the pending approvals that this node has asked for. They stay in its memory,
 //! because an approval has neither hidden arguments nor the claims of a token.
 
-use crate::{base::view::Identity, lock};
-use proto::approval::ApprovalId;
+use daemon_base::{lock, view::Identity};
+use proto_ledger::approval::ApprovalId;
 use std::{
     collections::{HashMap, HashSet},
     sync::{Arc, Mutex},

@@ -3,19 +3,18 @@
 //! since an approved call is judged before it is forwarded anyway.
 
 use super::{AskedCall, Withdrawals};
-use crate::base::{
+use daemon_base::{
     clock,
     view::{Binding, Grant, View, split_grant_id},
 };
 use proto::{
     admit::target_of,
-    approval::Approval,
     held::RebuiltRequest,
-    id::GrantId,
     policy::{Code, Policy},
     scan::{self, Body, Sender},
     trial::{Circumstances, Trial, sure_denial},
 };
+use proto_ledger::{approval::Approval, id::GrantId};
 
 impl Withdrawals {
     /// Whether this view denies the call of an approval. `grant` and `binding` are the view's.

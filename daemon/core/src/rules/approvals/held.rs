@@ -2,14 +2,16 @@
 //! [`proto::held`] decides what each answer means.
 
 use super::store::{ApprovalError, ApprovalStore, SpentApproval};
-use crate::base::{clock, hash::sha256, seal::Sealer, tasks::spawn, view::ActiveView};
+use daemon_base::{clock, seal::Sealer, tasks::spawn, view::ActiveView};
 use futures_util::future::select_all;
 use proto::{
     admit::QUESTION_LIFE_MS,
-    approval::{Approval, ApprovalId, Fingerprint, Refusal, State},
-    held::{Hashes, HeldCall, Inquiry, Need, Notice, Progress, Seal, Standing, WrongState},
-    id::RequestId,
+    held::{HeldCall, Inquiry, Need, Notice, Progress, Seal, Standing, WrongState},
     policy::{Code, Denial},
+};
+use proto_ledger::{
+    approval::{Approval, ApprovalId, Fingerprint, Refusal, State},
+    id::RequestId,
 };
 use std::{pin::pin, sync::Arc, time::Duration};
 use tokio::runtime::Handle;
@@ -21,16 +23,6 @@ const READS_MAX: usize = 64;
 /// How long a request leaves an approval to an equal one that came later. Some clients repeat a call after their own timeout
 /// and keep the first connection open, and only the later request would be read.
 const NEWER_FIRST: Duration = Duration::from_secs(1);
-
-impl Hashes for Sealer {
-    fn keyed(&self, parts: &[&[u8]]) -> [u8; 32] {
-        self.keyed_hash(parts)
-    }
-
-    fn sha256(bytes: &[u8]) -> [u8; 32] {
-        sha256(bytes)
-    }
-}
 
 /// Seals the states of one grant's held calls.
 #[derive(Clone, Copy)]
@@ -242,7 +234,7 @@ impl Waiter<'_> {
                         .any(|other| other.has_under_another_name(account, &answer.by))
                 {
                     self.store
-                        .change(proto::approval::Change::Retract {
+                        .change(proto_ledger::approval::Change::Retract {
                             id: approval.id,
                             nonce: answer.nonce,
                         })

@@ -1,10 +1,7 @@
 //! Arguments that are too large for an approval. They stay where the call was asked about: in the memory of a node, or in the
 //! state directory of `wrap`. A call that is repeated brings them back.
 
-use crate::{
-    base::{clock, file, hash::hash_token},
-    lock,
-};
+use daemon_base::{clock, file, hash::hash_token, lock};
 use proto::{grant::TokenHash, held::arguments::SHOWN_BYTES_MAX};
 use std::{
     collections::HashMap,
@@ -69,7 +66,7 @@ fn path(directory: &Path, sha256: TokenHash) -> PathBuf {
 pub(super) fn save(directory: &Path, sha256: TokenHash, text: &str) -> io::Result<()> {
     let path = path(directory, sha256);
     let folder = path.parent().unwrap_or(directory);
-    crate::base::state_file::make_private(folder)?;
+    daemon_base::state_file::make_private(folder)?;
     for entry in fs::read_dir(folder)?.flatten() {
         let written = entry.metadata().and_then(|found| found.modified());
         if written.is_ok_and(|at| at + FILE_LIFE < clock::system_time()) {
@@ -77,7 +74,7 @@ pub(super) fn save(directory: &Path, sha256: TokenHash, text: &str) -> io::Resul
         }
     }
     io::Write::write_all(
-        &mut crate::base::state_file::private().open(path)?,
+        &mut daemon_base::state_file::private().open(path)?,
         text.as_bytes(),
     )
 }

@@ -1,11 +1,10 @@
 //! What a webhook is told of an approval, or of changed definitions.
 
-use crate::base::view::{Webhook, WebhookFormat};
 use aws_lc_rs::hmac;
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use proto::{
-    admin::approvals::Approval, audit::bounded_tool, mcp::DefinitionKind, printable, time::rfc3339,
-};
+use daemon_base::view::{Webhook, WebhookFormat};
+use proto::{admin::approvals::Approval, audit::bounded_tool, mcp::DefinitionKind, printable};
+use proto_ledger::time::rfc3339;
 use serde_json::{Value, json};
 
 /// Slack rejects a block of more than 3,000 characters.
@@ -43,7 +42,7 @@ pub(super) fn of_changes(
     let message = match webhook.format {
         WebhookFormat::Standard => json!({
             "type": "definitions.changed",
-            "timestamp": rfc3339(crate::base::clock::now().unix_ms),
+            "timestamp": rfc3339(daemon_base::clock::now().unix_ms),
             "data": { "server": server, "count": changed.len(), "definitions": first.map(|(kind, name)| json!({ "kind": kind, "name": name })).collect::<Vec<_>>() },
             "link": link,
         }),
@@ -85,7 +84,7 @@ fn slack(approval: &Approval, link: Option<String>) -> Value {
         id, server, tool, ..
     } = approval;
     // The id of a person's copy of a grant ends with their key, which tells an approver nothing.
-    let (grant, _) = crate::base::view::split_grant_id(&approval.grant);
+    let (grant, _) = daemon_base::view::split_grant_id(&approval.grant);
     let who = approval.named_person().unwrap_or("An agent".to_owned());
     let label = approval.label.as_ref().map(|label| format!(" ({label})"));
     let asks = format!(

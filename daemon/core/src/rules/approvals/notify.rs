@@ -4,20 +4,20 @@
 use super::{ApprovalStore, message};
 use crate::{
     auth::identity::{Directory, Identities},
-    base::{
-        clock, hash,
-        view::{ActiveView, View, Webhook, WebhookEvent},
-    },
+    state::pins::Pins,
+};
+use cluster::handle::Handle;
+use daemon_base::{
+    clock, hash,
     net::{
         fetch::{Pauses, Request, retry_after},
         http_client::HttpClient,
     },
-    state::pins::Pins,
+    view::{ActiveView, View, Webhook, WebhookEvent},
 };
-use cluster::handle::Handle;
 use futures_util::future::join_all;
 use http::StatusCode;
-use proto::approval::{Approval, ApprovalId, Change, State};
+use proto_ledger::approval::{Approval, ApprovalId, Change, State};
 use std::{
     collections::HashMap,
     sync::{Arc, LazyLock},

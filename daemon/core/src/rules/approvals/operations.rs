@@ -1,11 +1,9 @@
 //! How approvals are read and changed: by the cluster, or in a file of `wrap`'s state directory.
 
-use crate::{
-    base::{clock, state_file::StateFile},
-    state::storage::{Operation, StorageError},
-};
+use crate::state::storage::{Operation, StorageError};
 use cluster::handle::Handle;
-use proto::approval::{
+use daemon_base::{clock, state_file::StateFile};
+use proto_ledger::approval::{
     APPROVALS_MAX, Approval, ApprovalId, Approvals, Change, Details, Page, Query, Refusal,
 };
 use serde::{Deserialize, Serialize};

@@ -5,17 +5,13 @@ use super::{
     asked::AskedCalls,
     large::{self, LargeArguments},
 };
-use crate::{
-    base::clock,
-    lock,
-    state::storage::{Storage, StorageError},
-};
+use crate::state::storage::{Storage, StorageError};
 use cluster::handle::{ControlState, Error, Handle};
-use proto::{
+use daemon_base::{clock, lock};
+use proto::{grant::TokenHash, held::Inquiry};
+use proto_ledger::{
     approval::{Answer, Approval, ApprovalId, Approver, Change, Fingerprint, Page, Query, Refusal},
     command::Role,
-    grant::TokenHash,
-    held::Inquiry,
     id::{NodeId, RequestId},
 };
 use std::{

@@ -1,8 +1,9 @@
 //! A call that an admin makes as a grant is the admin's own, so `self: false` excludes them.
 
 use super::ApprovalStore;
-use crate::{base::hash::sha256, lock};
-use proto::{approval::Fingerprint, held::Inquiry, id::RequestId};
+use daemon_base::{hash::sha256, lock};
+use proto::held::Inquiry;
+use proto_ledger::{approval::Fingerprint, id::RequestId};
 use std::{borrow::Cow, sync::Arc};
 
 /// The admin who makes a trial call.

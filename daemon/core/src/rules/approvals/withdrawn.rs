@@ -4,21 +4,19 @@
 use super::{ApprovalError, ApprovalStore, AskedCall};
 use crate::{
     auth::identity::{Identities, key_of},
-    base::{
-        clock,
-        hash::fingerprint,
-        seal::Sealer,
-        view::{ActiveView, Binding, Grant, Transport, View, split_grant_id},
-    },
     servers::catalog::Catalog,
     state::marks::CallerMarks,
 };
-use proto::{
-    admin::people::AdminRole,
+use daemon_base::{
+    clock,
+    hash::fingerprint,
+    seal::Sealer,
+    view::{ActiveView, Binding, Grant, Transport, View, split_grant_id},
+};
+use proto::{admin::people::AdminRole, grant::TokenHash, identity::Claims};
+use proto_ledger::{
     approval::{Approval, ApprovalId, Approver, Change, Query, Terms},
-    grant::TokenHash,
     id::NodeId,
-    identity::Claims,
 };
 use std::{sync::Arc, time::Duration};
 use tokio::time::timeout;

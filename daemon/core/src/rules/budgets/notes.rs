@@ -10,11 +10,12 @@
 //! reset/<time>                  an operator has reset it, so its warnings have new ids
 //! ```
 
-use crate::{base::clock, state::storage::for_each_record};
+use crate::state::storage::for_each_record;
 use cluster::handle::{Error, Handle};
-use proto::{
+use daemon_base::clock;
+use proto::policy::Budget;
+use proto_ledger::{
     limit::{CounterKey, Identity, Kind, Limit},
-    policy::Budget,
     vault::Change,
 };
 use std::{collections::BTreeSet, sync::Arc};

@@ -9,11 +9,7 @@
 //! recent one, as after a start, and other scans then wait for that same check.
 
 use super::{HARMLESS, NoVerdict, Verdict, ask};
-use crate::{
-    base::{bounds::Bounds, clock, view::Scanner},
-    lock,
-    net::http_client::HttpClient,
-};
+use daemon_base::{bounds::Bounds, clock, lock, net::http_client::HttpClient, view::Scanner};
 use std::{
     collections::HashMap,
     sync::{Arc, Mutex},

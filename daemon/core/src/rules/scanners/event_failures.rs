@@ -4,7 +4,7 @@
 //! scanner may fail on one text for ever, which would hold up all later events. One failure does not
 //! show which of the two has happened, so the count lasts from one request to the next.
 
-use crate::{base::clock, lock};
+use daemon_base::{clock, lock};
 use std::{
     collections::HashMap,
     hash::{BuildHasher, Hash, RandomState},

@@ -15,14 +15,12 @@ pub use event_failures::{EventFailures, EventStanding};
 pub use verdicts::{EventVerdicts, QuestionHash};
 
 use super::deciders::{complaint, request_to};
-use crate::{
-    base::{
-        bounds::Bounds,
-        view::{Scanner, ScannerApi, without_credentials},
-    },
-    net::http_client::{HttpClient, HttpErrorKind},
-};
 use bytes::Bytes;
+use daemon_base::{
+    bounds::Bounds,
+    net::http_client::{HttpClient, HttpErrorKind},
+    view::{Scanner, ScannerApi, without_credentials},
+};
 use futures_util::future::LocalBoxFuture;
 use http::StatusCode;
 use tokio::{

@@ -4,10 +4,7 @@
 //! client asks for the same events again, and the scan then goes on where it has stopped.
 
 use super::Verdict;
-use crate::{
-    base::{hash::sha256, view::Scanner},
-    lock,
-};
+use daemon_base::{hash::sha256, lock, view::Scanner};
 use std::{
     collections::HashMap,
     mem::take,
@@ -93,7 +90,7 @@ impl EventVerdicts {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::base::clock;
+    use daemon_base::clock;
 
     #[test]
     fn a_verdict_outlasts_one_generation_and_not_two() {

@@ -9,11 +9,10 @@ use super::{
     snapshot::{DEFINITION_LIFE, DatedPage, PageRequest, Snapshot, Tools},
     store::Catalog,
 };
-use crate::{
-    base::clock,
-    servers::upstream::{DefinitionKeeper, EndedConnection},
-};
-use proto::{id::ServerName, mcp::DefinitionKind, scan::Value};
+use crate::servers::upstream::{DefinitionKeeper, EndedConnection};
+use daemon_base::clock;
+use proto::{mcp::DefinitionKind, scan::Value};
+use proto_ledger::id::ServerName;
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,

@@ -6,26 +6,28 @@
 //! could pin forms that no agent gets.
 
 use super::{
-    Assessment, DEFINITION_LIFE, Guess, ListForm, ListId, ToolDefinition, Tools,
+    DEFINITION_LIFE, ListForm, ListId, Tools,
+    guessed::guess_of,
     list::{definitions, faulty, pages},
     page::Page,
     store::{Catalog, List, ListFailure, Stamp},
 };
 use crate::{
-    base::{
-        clock,
-        metrics::{ServerMetrics, reason},
-        view::{PinMode, Server, Transport},
-    },
     servers::upstream::{Context, Error, ErrorKind},
     state::pins::PinDocument,
 };
+use daemon_base::{
+    clock,
+    metrics::{ServerMetrics, reason},
+    view::{PinMode, Server, Transport},
+};
 use proto::{
     admin::servers::Tool,
-    id::ServerName,
     mcp::{self, DefinitionKind},
     scan::{self, Sender, Value},
+    tool_risk::ToolDefinition,
 };
+use proto_ledger::id::ServerName;
 use std::{
     collections::{HashMap, HashSet},
     hash::{Hash, Hasher},
@@ -71,7 +73,7 @@ impl AssessedTools {
             let others =
                 (mode != PinMode::Off).then(|| pins.forms_beside(&tool.name, &listed.digests()[0]));
             let others = others.into_iter().flatten().map(str::as_bytes);
-            let others = Vec::from_iter(others.map(Guess::of_definition));
+            let others = Vec::from_iter(others.map(guess_of));
             let mut guess = listed
                 .guess()
                 .enforced(&others, |digest| pins.is_settled(&tool.name, digest));
@@ -278,23 +280,4 @@ fn advice(server: &Server, error: &Error) -> String {
         _ => "Check that its `url` is the endpoint for MCP, which mostly ends in /mcp",
     };
     format!("{reason}. {advice}")
-}
-
-impl From<ToolDefinition> for Tool {
-    fn from(tool: ToolDefinition) -> Self {
-        Guess::of(&tool).shown(tool)
-    }
-}
-
-impl From<Tool> for ToolDefinition {
-    fn from(tool: Tool) -> Self {
-        Self {
-            name: tool.name,
-            description: Some(tool.description).filter(|text| !text.is_empty()),
-            input_schema: tool.input_schema,
-            annotations: tool.annotations,
-            meta: serde_json::json!({ "ui": { "resourceUri": tool.page } }),
-            fault: (tool.class == Assessment::UNKNOWN).then_some(tool.reason),
-        }
-    }
 }

@@ -1,8 +1,9 @@
 //! Recognises a server whose `destructiveHint` tells nothing, because nearly all its writing tools
 //! have it. Under `protect`, a doubt that rests on such a hint alone counts as settled.
 
-use super::{Guess, ToolClass, ToolDefinition};
+use super::guessed::read_definition;
 use crate::state::pins::PinDocument;
+use proto::tool_risk::ToolClass;
 
 /// Among fewer writing tools, all may well be destructive.
 const WRITING_TOOLS_MIN: usize = 10;
@@ -16,7 +17,7 @@ pub fn has_blanket_hint(pins: &PinDocument) -> bool {
 
 fn is_blanket<'a>(definitions: impl Iterator<Item = &'a str>) -> bool {
     let hints: Vec<bool> = definitions
-        .filter_map(|json| ToolDefinition::read(json.as_bytes()).ok())
+        .filter_map(|json| read_definition(json.as_bytes()).ok())
         // What a server declares to read is no writing tool, although it may save a screenshot.
         .filter(|tool| tool.annotations["readOnlyHint"] != true)
         .filter(|tool| ToolClass::of(tool) != ToolClass::Read)
@@ -26,31 +27,11 @@ fn is_blanket<'a>(definitions: impl Iterator<Item = &'a str>) -> bool {
     hints.len() >= WRITING_TOOLS_MIN && 100 * hinted >= HINTED_PERCENT_MIN * hints.len()
 }
 
-impl Guess {
-    /// Like [`Self::enforced`], but a doubt that rests on a blanket hint alone does not count.
-    /// `is_hint_blanket` is asked only if a form has such a doubt.
-    pub fn enforced_with_hints(
-        &self,
-        others: &[Self],
-        is_settled: impl Fn(&str) -> bool,
-        is_hint_blanket: impl FnOnce() -> bool,
-    ) -> Self {
-        let mut forms = others.iter().chain([self]);
-        if !(forms.any(|form| form.is_doubted_by_hint_alone) && is_hint_blanket()) {
-            return self.enforced(others, is_settled);
-        }
-        let without_hint = |form: &Self| Self {
-            doubt: form.doubt.filter(|_| !form.is_doubted_by_hint_alone),
-            ..form.clone()
-        };
-        let others: Vec<_> = others.iter().map(without_hint).collect();
-        without_hint(self).enforced(&others, is_settled)
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::servers::catalog::guess_of;
+    use proto::tool_risk::Guess;
     use serde_json::json;
 
     fn definition(name: &str, is_hinted: bool) -> String {
@@ -72,7 +53,7 @@ mod tests {
 
     #[test]
     fn a_blanket_hint_settles_no_other_doubt_of_any_form() {
-        let guess = |name| Guess::of_definition(definition(name, true).as_bytes());
+        let guess = |name| guess_of(definition(name, true).as_bytes());
         let is_doubted = |listed: &Guess, others: &[Guess]| {
             let enforced = listed.enforced_with_hints(others, |_| false, || true);
             enforced.doubt.is_some()

@@ -1,59 +1,23 @@
 //! Asks a server for its tools, in whichever era it speaks.
 
+use super::guessed::read_definition;
 use crate::{
     auth::credentials::Problem,
-    base::{bounds::Bounds, view::Server},
     servers::{
         spawner::Spawner,
         upstream::{Context, Error, ErrorKind, client::Client, pages::follow},
     },
 };
 use anyhow::{Context as _, anyhow};
-use proto::mcp::{
-    Capabilities, Description,
-    apps::{OTHER_KEYS, is_page},
+use daemon_base::{bounds::Bounds, view::Server};
+use proto::{
+    mcp::{Capabilities, Description},
+    tool_risk::ToolDefinition,
 };
 use serde::Deserialize;
 use serde_json::{Value, value::RawValue};
 use std::{collections::BTreeMap, sync::Arc};
 use tokio::runtime::{Builder, LocalOptions, LocalRuntime};
-
-/// Deepest nesting of a definition. Reading and dropping one are recursive.
-const DEPTH_MAX: usize = 64;
-
-/// A tool as its server describes it.
-#[derive(Clone, Debug, Default, PartialEq, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub struct ToolDefinition {
-    pub name: String,
-    pub description: Option<String>,
-    #[serde(default, alias = "input_schema")]
-    pub input_schema: Value,
-    #[serde(default)]
-    pub annotations: Value,
-    #[serde(default, rename = "_meta")]
-    pub meta: Value,
-    /// Why nothing but its name is known.
-    #[serde(skip)]
-    pub fault: Option<String>,
-}
-
-impl ToolDefinition {
-    /// The URI of the page that shows its results, if it belongs to an MCP App.
-    pub fn page(&self) -> Option<&str> {
-        [&self.meta["ui"]["resourceUri"]]
-            .into_iter()
-            .chain(OTHER_KEYS.map(|key| &self.meta[key]))
-            .filter_map(Value::as_str)
-            .find(|uri| is_page(uri))
-    }
-
-    /// Reads an entry of a list of tools.
-    pub fn read(json: &[u8]) -> Result<Self, simd_json::Error> {
-        let mut buffers = simd_json::Buffers::with_max_depth(json.len(), DEPTH_MAX);
-        simd_json::serde::from_slice_with_buffers(&mut json.to_vec(), &mut buffers)
-    }
-}
 
 /// Lists tools for a command of the command line. Dropping it ends the servers that it started.
 pub struct Lister {
@@ -205,7 +169,7 @@ fn read_entry(json: &str, number: usize) -> ToolDefinition {
         name: String,
     }
     let is_object = json.starts_with('{');
-    if is_object && let Ok(tool) = ToolDefinition::read(json.as_bytes()) {
+    if is_object && let Ok(tool) = read_definition(json.as_bytes()) {
         return tool;
     }
     // An odd entry is read again by serde_json, which bounds the depth too, and whose errors an operator can understand.

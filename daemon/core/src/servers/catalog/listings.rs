@@ -10,9 +10,10 @@ use super::{
     store::{Catalog, List, ListFailure},
     text_keys::ReusableLists,
 };
-use crate::base::{clock, hash::fingerprint, view::Server};
+use daemon_base::{clock, hash::fingerprint, view::Server};
 use dashmap::DashMap;
-use proto::{id::ServerName, printable};
+use proto::printable;
+use proto_ledger::id::ServerName;
 use std::{hash::Hash, sync::Arc, time::Duration};
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore},

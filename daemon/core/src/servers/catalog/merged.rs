@@ -4,7 +4,7 @@ use super::{
     rank::Terms,
     store::{List, digest},
 };
-use crate::base::{bounds::Bounds, hash::fingerprint};
+use daemon_base::{bounds::Bounds, hash::fingerprint};
 use foldhash::fast::RandomState;
 use proto::{
     mcp::{self, Era, bridge::legacy_tool},

@@ -9,10 +9,9 @@
 //!   long a client waits.
 //! - [`AssessedTools`] shows operators the same definitions, with class and risk.
 
-mod class;
 mod declared;
 mod described;
-mod enforced;
+mod guessed;
 mod hints;
 mod list;
 mod listings;
@@ -22,19 +21,14 @@ mod page;
 mod rank;
 mod reader;
 mod requested;
-mod result;
 mod snapshot;
 mod store;
 mod text_keys;
 
-pub use class::{
-    Assessment, CallGuess, Guess, NAME_ONLY, ToolClass, dispatch_of_call, may_name_tool, risk_of,
-    risk_of_definition,
-};
 pub use described::{AssessedTools, describe};
-pub use enforced::{GuessedTools, pinned_tools};
+pub use guessed::{guess_of, pinned_tools, read_definition};
 pub use hints::has_blanket_hint;
-pub use list::{Lister, ToolDefinition};
+pub use list::Lister;
 pub use listings::{FetchedList, LIST_WAIT, Listings};
 pub use merged::{Instructions, ListEntry, ListKind, Listing, may_be_shortened, shown_name};
 pub use names::NameKey;
@@ -42,7 +36,6 @@ pub use page::{Definition, mildest_ratings};
 pub use rank::ranked;
 pub use reader::{ListConnection, ListReader, ReaderKey};
 pub use requested::{AsListId, ListForm, ListId, ListVersion, ReuseTerms};
-pub use result::ToolResult;
 pub use snapshot::{DEFINITION_LIFE, PageRequest, Snapshot, Tools};
 pub use store::{Catalog, List, Stamp};
 pub use text_keys::ListKey;

@@ -2,9 +2,9 @@
 //! remembers those that it has only listed.
 
 use super::ListKind;
-use crate::base::clock;
+use daemon_base::clock;
 use dashmap::DashMap;
-use proto::id::ServerName;
+use proto_ledger::id::ServerName;
 use std::time::{Duration, Instant};
 
 /// Most names that are remembered. A name beyond them leads nowhere while two servers have it.

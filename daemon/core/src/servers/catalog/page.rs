@@ -2,7 +2,7 @@
 //! derived here, when it is first needed, and shared by every reader of an equal page.
 
 use super::{
-    class::Guess,
+    guessed::guess_of,
     store::{List, digest},
 };
 use crate::state::pins::digest_of;
@@ -16,6 +16,7 @@ use proto::{
     policy::{ArgumentTypes, may_be_same_page},
     replies::MildestRatings,
     scan::{KnownList, Value},
+    tool_risk::Guess,
 };
 use std::{
     borrow::Cow,
@@ -174,7 +175,7 @@ impl Definition {
             } else {
                 &[]
             };
-            Guess::of_definition(json).into()
+            guess_of(json).into()
         })
     }
 

@@ -3,7 +3,7 @@
 use super::merged::ListEntry;
 use foldhash::fast::FixedState;
 use frostem::{Algorithm, Stemmer};
-use proto::{scan::Value, schema::Schema};
+use proto::{scan::Value, schema::Schema, tool_risk::STOP_WORDS};
 use std::{collections::HashMap, hash::BuildHasher, sync::LazyLock};
 
 /// Most words of a query that count, and most bytes of a query and of each field of a tool.
@@ -23,8 +23,6 @@ const SUMMARY: Field = Field(1.5, 8.0);
 const DETAILS: Field = Field(0.6, 25.0);
 const ARGUMENTS: Field = Field(0.5, 25.0);
 
-/// The words of English sentences that say nothing about a tool.
-const STOP_WORDS: &str = include_str!("rank/stop-words.txt");
 /// On each line, words that people use for the same thing.
 const SYNONYMS: &str = include_str!("rank/synonyms.txt");
 

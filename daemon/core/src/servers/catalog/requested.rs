@@ -1,8 +1,9 @@
 //! Names the lists that the gateway requests, and says when one may be shown again.
 
 use super::merged::ListKind;
-use crate::base::view::PinMode;
-use proto::{id::ServerName, mcp::overrides::ToolOverrides};
+use daemon_base::view::PinMode;
+use proto::mcp::overrides::ToolOverrides;
+use proto_ledger::id::ServerName;
 use std::{
     borrow::Cow,
     sync::Arc,

@@ -2,7 +2,6 @@
 //! posture, pin, types and deciders all read that one.
 
 use super::{
-    class::dispatch_of_call,
     page::{Definition, Page, SCHEMAS_MAX},
     reader::{ReaderKey, Route},
     store::{List, Stamp},
@@ -12,6 +11,7 @@ use proto::{
     mask::DeclaredHandles,
     mcp::params::ParamHeader,
     policy::{ArgumentTypes, Dispatch, KnownTools, Rating, Risk},
+    tool_risk::dispatch_of_call,
 };
 use std::{collections::HashSet, sync::Arc, time::Duration};
 

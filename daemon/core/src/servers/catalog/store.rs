@@ -16,13 +16,11 @@ use super::{
     reader::ReaderKey,
     requested::{ListId, ReuseTerms},
 };
-use crate::{
-    base::{clock, view::Server},
-    servers::upstream::EndedConnection,
-};
+use crate::servers::upstream::EndedConnection;
+use daemon_base::{clock, view::Server};
 use dashmap::DashMap;
 use foldhash::fast::RandomState;
-use proto::id::ServerName;
+use proto_ledger::id::ServerName;
 use requests::{FinishedRequest, Outcome};
 use std::{
     any::Any,

@@ -1,7 +1,7 @@
 //! Lets other programs name a list by a text. The gateway itself uses a [`ListId`].
 
 use super::{AsListId, Catalog, ListForm, ListId, ListVersion, Listing, ReuseTerms};
-use proto::id::ServerName;
+use proto_ledger::id::ServerName;
 use std::{
     borrow::Cow,
     sync::Arc,

@@ -4,9 +4,10 @@
 //! ended or renewed through another node stays here, and its server declines the second end.
 
 use super::{Access, Sessions};
-use crate::{lock, servers::upstream::client::Client};
+use crate::servers::upstream::client::Client;
+use daemon_base::lock;
 use foldhash::fast::RandomState;
-use proto::id::{GrantId, ServerName};
+use proto_ledger::id::{GrantId, ServerName};
 use std::{collections::HashMap, sync::Mutex};
 
 /// Many clients never end their sessions. Beyond so many, each grant keeps an equal share of its

@@ -1,7 +1,7 @@
 //! The latest cancellations on this node. A request may wait for room, a process or quota before it is sent. Its server cannot act
 //! on a cancellation that comes meanwhile, so the gateway looks here at the last moment and does not send the request.
 
-use crate::lock;
+use daemon_base::lock;
 use foldhash::fast::RandomState;
 use proto::tagged_id::hash_id;
 use std::{

@@ -4,14 +4,12 @@
 //! bound on its sessions.
 
 use super::hash;
-use crate::{
-    base::{clock, tasks::spawn},
-    state::peers::Peers,
-};
+use crate::state::peers::Peers;
+use daemon_base::{clock, tasks::spawn};
 use dashmap::DashMap;
 use futures_util::future::join_all;
-use proto::{
-    admit::{PaidCall, QUESTION_LIFE_MS},
+use proto::admit::{PaidCall, QUESTION_LIFE_MS};
+use proto_ledger::{
     id::{GrantId, ServerName},
     location::{LOCATION_BYTES_MAX, Locate, LocationKey},
 };

@@ -2,10 +2,8 @@
 
 use super::Claims;
 use dashmap::DashMap;
-use proto::{
-    admin::stop::UncancelledCalls,
-    id::{GrantId, ServerName},
-};
+use proto::admin::stop::UncancelledCalls;
+use proto_ledger::id::{GrantId, ServerName};
 use std::{
     collections::BTreeMap,
     sync::{

@@ -12,11 +12,10 @@ use super::{
     renewal,
     slot::{Interest, Newcomers, Presence, ServerLink, Slot},
 };
-use crate::{
-    base::{clock, permit::Permit},
-    servers::upstream::{Connection, Error, ErrorKind},
-};
-use proto::{generation::Generation, id::NodeId};
+use crate::servers::upstream::{Connection, Error, ErrorKind};
+use daemon_base::{clock, permit::Permit};
+use proto::generation::Generation;
+use proto_ledger::id::NodeId;
 use std::sync::Arc;
 
 const LOG: &str = "daemon::sessions::find";

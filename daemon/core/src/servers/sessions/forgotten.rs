@@ -4,9 +4,9 @@
 //! The notes of all nodes are kept in a few values, so that those of a former node can be found.
 
 use super::{Claims, Sessions};
-use crate::base::{clock, tasks::spawn};
+use daemon_base::{clock, tasks::spawn};
 use futures_util::future::join_all;
-use proto::{
+use proto_ledger::{
     id::{GrantId, NodeId, ServerName},
     location::{LOCATION_BYTES_MAX, LocationKey},
 };

@@ -1,13 +1,11 @@
 //! What clients and the ledger keep of a session, and its encoding. Nodes of other versions read these bytes.
 
-use crate::base::{
+use daemon_base::{
     clock,
     seal::{PLAIN_MAX, Sealer},
 };
-use proto::{
-    id::NodeId,
-    mcp::{Capabilities, VERSIONS},
-};
+use proto::mcp::{Capabilities, VERSIONS};
+use proto_ledger::id::NodeId;
 use std::{fmt, sync::Arc};
 
 /// Bytes of a session before its location.
@@ -325,7 +323,7 @@ impl Ticket {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use proto::limit::HashKey;
+    use proto_ledger::limit::HashKey;
 
     #[test]
     fn the_extensions_in_an_id_have_a_fixed_form_that_is_no_location() {

@@ -12,13 +12,13 @@ use super::{
     slot::{HeldConnection, Slot, SlotState},
 };
 use crate::{
-    base::clock,
-    lock,
     servers::upstream::{Context, bridge::Bridge, client::Client},
     state::peers::Lister,
 };
+use daemon_base::{clock, lock};
 use futures_util::{StreamExt, stream};
-use proto::{id::NodeId, mcp::Era};
+use proto::mcp::Era;
+use proto_ledger::id::NodeId;
 use std::{
     sync::{Arc, Mutex},
     time::Duration,

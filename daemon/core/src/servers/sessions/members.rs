@@ -9,14 +9,10 @@ use super::{
     location_key,
     slot::{Presence, Slot, SlotState, is_end_recorded},
 };
-use crate::{
-    base::permit::Permit,
-    servers::upstream::{Connection, client::Client},
-};
-use proto::{
-    id::{GrantId, ServerName},
-    mcp::{LEGACY, bridge::LogLevel},
-};
+use crate::servers::upstream::{Connection, client::Client};
+use daemon_base::permit::Permit;
+use proto::mcp::{LEGACY, bridge::LogLevel};
+use proto_ledger::id::{GrantId, ServerName};
 use std::{cell::Cell, sync::Arc, time::Duration};
 use tokio::{
     sync::watch,

@@ -37,27 +37,26 @@ pub use retired::RunningProcess;
 pub use slot::{ServerLink, Slot};
 
 use crate::{
-    base::{
-        bounds::{Bound, Bounds},
-        budget::ByteShare,
-        clock,
-        hash::sha256,
-        view::{Server, State, Transport, View},
-    },
     servers::upstream::{
         Connection, Context, DefinitionKeeper, EndedConnection, Error, ListChanges, Profile,
         Upstreams, client::Client,
     },
     state::peers::Peers,
 };
+use daemon_base::{
+    bounds::{Bound, Bounds},
+    budget::ByteShare,
+    clock,
+    hash::sha256,
+    view::{Server, State, Transport, View},
+};
 use dashmap::DashMap;
 use foldhash::fast::RandomState;
 use id::{Located, Usage};
-use proto::{
-    admin::SessionRow,
+use proto::{admin::SessionRow, mcp::Capabilities};
+use proto_ledger::{
     id::{GrantId, ServerName},
     location::LocationKey,
-    mcp::Capabilities,
 };
 use room::{ConnectionCost, Occupancy};
 use slot::{HeldConnection, RoomPermits, SlotState};
@@ -581,11 +580,11 @@ impl Sessions {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::base::permit::Permits;
+    use daemon_base::permit::Permits;
 
     #[test]
     fn a_grant_that_leaves_sessions_behind_displaces_only_its_own_oldest() {
-        let view = crate::gateway::tests::view(crate::base::bounds::Bounds {
+        let view = crate::gateway::tests::view(daemon_base::bounds::Bounds {
             session_idle: Duration::from_secs(1),
             ..Default::default()
         });

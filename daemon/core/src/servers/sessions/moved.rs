@@ -5,8 +5,9 @@
 //! A process has heard nothing from before its start, so it asks the ledger about older sessions.
 
 use super::{Access, ConnectionOwner, Sessions};
-use crate::{base::clock, state::peers::Preface};
+use crate::state::peers::Preface;
 use arc_swap::ArcSwap;
+use daemon_base::clock;
 use std::collections::BTreeSet;
 
 /// Most renewed sessions that a node remembers without having served them.

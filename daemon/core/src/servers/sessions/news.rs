@@ -1,13 +1,11 @@
 //! Tells the other nodes what only this one has seen. A node that cannot be reached misses it.
 
 use super::{Sessions, hash};
-use crate::{
-    base::{tasks::spawn, view::View},
-    state::peers::{Peers, Preface, ServerEvent, ServerNews},
-};
+use crate::state::peers::{Peers, Preface, ServerEvent, ServerNews};
+use daemon_base::{tasks::spawn, view::View};
 use dashmap::DashSet;
 use futures_util::future::join_all;
-use proto::id::ServerName;
+use proto_ledger::id::ServerName;
 use std::{sync::Arc, time::Duration};
 use tokio::time::{sleep, timeout};
 

@@ -12,14 +12,12 @@ use super::{
     slot::{HeldConnection, RoomPermits, ServerLink, Slot},
     tokens::follows_other_token,
 };
-use crate::{
-    base::{clock, view::State},
-    servers::upstream::{
-        Connection, Context, Error, ErrorKind,
-        bridge::Bridge,
-        client::{Client, Greeted, open_command},
-    },
+use crate::servers::upstream::{
+    Connection, Context, Error, ErrorKind,
+    bridge::Bridge,
+    client::{Client, Greeted, open_command},
 };
+use daemon_base::{clock, view::State};
 use proto::{
     generation::Generation,
     mcp::{Capabilities, Era, LEGACY, bridge::LIST_CHANGES},

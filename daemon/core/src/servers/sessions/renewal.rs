@@ -13,22 +13,19 @@ use super::{
     settings::{SUBSCRIPTION_BYTES_MAX, SUBSCRIPTIONS_MAX, SessionSettings, SettingChange},
     slot::SlotState,
 };
-use crate::{
-    base::{
-        clock,
-        tasks::{spawn, spawn_local},
-    },
-    servers::upstream::client::Client,
-    state::peers::Peers,
+use crate::{servers::upstream::client::Client, state::peers::Peers};
+use daemon_base::{
+    clock,
+    tasks::{spawn, spawn_local},
 };
 use proto::{
-    location::{Locate, LocationKey},
     mcp::{
         self,
         bridge::{LIST_CHANGES, LogLevel},
     },
     scan::Envelope,
 };
+use proto_ledger::location::{Locate, LocationKey};
 use serde_json::json;
 use std::{
     sync::Arc,

@@ -2,16 +2,14 @@
 //! of `DETACHED_MAX`, which bounds the table.
 
 use super::Session;
-use crate::base::{
+use daemon_base::{
     clock,
     local_arc::{SpreadArc, ThreadArc},
 };
 use dashmap::{DashMap, Entry};
 use foldhash::fast::RandomState;
-use proto::{
-    id::ServerName,
-    tagged_id::{hash_id, looks_tagged},
-};
+use proto::tagged_id::{hash_id, looks_tagged};
+use proto_ledger::id::ServerName;
 use smallvec::SmallVec;
 use std::{
     hash::{BuildHasher, Hasher},

@@ -7,8 +7,10 @@ use super::{
     Access, ConnectionOwner, ServerLink, ServerRoute, SessionName, Sessions,
     slot::{HeldConnection, SlotState},
 };
-use crate::{base::view::Server, servers::upstream::Connection};
-use proto::{id::ServerName, tagged_id::untagged};
+use crate::servers::upstream::Connection;
+use daemon_base::view::Server;
+use proto::tagged_id::untagged;
+use proto_ledger::id::ServerName;
 
 const LOG: &str = "daemon::sessions::retired";
 

@@ -11,20 +11,18 @@ use super::{
     life::Event,
     slot::{HeldConnection, Interest, Presence, RoomPermits, Slot, SlotState},
 };
-use crate::{
-    base::{
-        attempts::Attempts,
-        bounds::{Bound, Bounds},
-        clock,
-        permit::{Permits, PermitsBy},
-        sys,
-        view::Transport,
-    },
-    servers::upstream::{Connection, Error, ErrorKind},
+use crate::servers::upstream::{Connection, Error, ErrorKind};
+use daemon_base::{
+    attempts::Attempts,
+    bounds::{Bound, Bounds},
+    clock,
+    permit::{Permits, PermitsBy},
+    sys,
+    view::Transport,
 };
 use dashmap::{DashMap, DashSet};
 use futures_util::future::join_all;
-use proto::id::{GrantId, ServerName};
+use proto_ledger::id::{GrantId, ServerName};
 use std::{
     sync::Arc,
     time::{Duration, Instant},

@@ -1,6 +1,7 @@
 //! The log level and the subscriptions of a session at a server, and their form in the ledger.
 
-use proto::{location::LOCATION_BYTES_MAX, mcp::bridge::LogLevel};
+use proto::mcp::bridge::LogLevel;
+use proto_ledger::location::LOCATION_BYTES_MAX;
 use serde::{Deserialize, Serialize};
 
 /// Most subscriptions that are remembered, and most bytes of their URIs together.

@@ -9,21 +9,19 @@ use super::{
     tokens::TokenRecord,
 };
 use crate::{
-    base::{
-        clock,
-        permit::{Permit, Permits},
-        tasks::spawn,
-        view::Server,
-    },
-    lock,
     servers::upstream::{Connection, bridge::Bridge},
     state::peers::Peers,
 };
-use proto::{
-    generation::Generation,
+use daemon_base::{
+    clock, lock,
+    permit::{Permit, Permits},
+    tasks::spawn,
+    view::Server,
+};
+use proto::{generation::Generation, mcp::bridge::LogLevel};
+use proto_ledger::{
     id::{GrantId, ServerName},
     location::{Locate, LocationKey},
-    mcp::bridge::LogLevel,
 };
 use std::{
     sync::{Arc, Mutex, MutexGuard},

@@ -8,11 +8,9 @@ use super::{
     Access, ConnectionOwner, Sessions, Slot, declared, hash, location_key,
     slot::{Newcomers, SlotState},
 };
-use crate::{
-    base::{clock, tasks::spawn},
-    state::peers::Peers,
-};
-use proto::location::{Locate, LocationKey};
+use crate::state::peers::Peers;
+use daemon_base::{clock, tasks::spawn};
+use proto_ledger::location::{Locate, LocationKey};
 use std::{
     sync::Arc,
     time::{Duration, Instant},

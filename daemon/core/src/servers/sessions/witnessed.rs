@@ -5,7 +5,7 @@
 //! the cluster's thread to read them. A session that is forgotten here costs only those reads.
 
 use super::Session;
-use crate::lock;
+use daemon_base::lock;
 use foldhash::fast::RandomState;
 use std::{collections::HashMap, sync::Mutex};
 

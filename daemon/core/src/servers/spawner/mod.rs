@@ -10,10 +10,10 @@
 #[cfg_attr(windows, path = "sys/windows.rs")]
 mod sys;
 
-pub use crate::base::sys::privileges;
+pub use daemon_base::sys::privileges;
 pub use sys::{ProcessGroup, Signal, Spawner, launcher, process};
 
-use crate::base::{
+use daemon_base::{
     sys::standard_io::{PipeReader, PipeWriter},
     view::{Rlimits, RunAs},
 };

@@ -20,10 +20,7 @@ use super::{
     messages::{self, Messages},
     pages::{ListEnd, PAGES_MAX, PageFailure, follow},
 };
-use crate::{
-    base::{clock, tasks::spawn_local, view::Server},
-    net::fetch::retry_after,
-};
+use daemon_base::{clock, net::fetch::retry_after, tasks::spawn_local, view::Server};
 use futures_util::future::Either;
 use http::StatusCode;
 use proto::{
@@ -71,7 +68,7 @@ pub struct Client {
     pub is_for_account: bool,
     wait: Duration,
     /// For its credentials, which no error may quote.
-    rules: crate::base::view::ServerRules,
+    rules: daemon_base::view::ServerRules,
 }
 
 /// A server that has said what it is.
@@ -578,7 +575,7 @@ impl Client {
             Connection::Http(target, _) => Some(&**target),
             Connection::Sse(_) | Connection::Stdio(_) => None,
         };
-        crate::base::view::without_credentials(said, &self.rules.never_logged(), target)
+        daemon_base::view::without_credentials(said, &self.rules.never_logged(), target)
     }
 
     /// Tells a server with a session over streamable HTTP that the request with this id has missed its deadline. Elsewhere the

@@ -12,15 +12,13 @@ mod restart;
 pub(super) use cookies::cookies_of;
 
 use super::{Body, Call, Error, ErrorKind, Reply, Upstreams};
-use crate::{
-    auth::credentials::Credentials,
-    base::{
-        bounds::Bounds,
-        budget::UNCOUNTED_BYTES,
-        clock,
-        heap::{apart, rarely},
-        view::{AddressPin, HttpTarget},
-    },
+use crate::auth::credentials::Credentials;
+use bytes::Bytes;
+use daemon_base::{
+    bounds::Bounds,
+    budget::UNCOUNTED_BYTES,
+    clock,
+    heap::{apart, rarely},
     lock,
     net::{
         http_client::{
@@ -28,8 +26,8 @@ use crate::{
         },
         http_io::{Response, end_of_turn},
     },
+    view::{AddressPin, HttpTarget},
 };
-use bytes::Bytes;
 use http::{Method, StatusCode, Uri};
 use proto::{
     http1::{FieldName, Fields, RequestHead},

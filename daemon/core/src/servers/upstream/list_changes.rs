@@ -4,8 +4,9 @@
 //! client gets it. Reused lists compare the count, and a [`DefinitionKeeper`] is told at once.
 //! Noting one twice does no harm.
 
-use crate::base::clock;
-use proto::{id::ServerName, mcp::bridge::LIST_CHANGES};
+use daemon_base::clock;
+use proto::mcp::bridge::LIST_CHANGES;
+use proto_ledger::id::ServerName;
 use std::sync::{
     Arc,
     atomic::{AtomicU64, Ordering::SeqCst},

@@ -5,11 +5,8 @@ use super::{
     Call, Error, ErrorKind, ExpectedReply, Reply,
     decode::{Decoder, WAITING_BYTES_MAX},
 };
-use crate::{
-    base::{bounds::Bounds, budget::HeldBytes, clock},
-    net::http_io::READ_BYTES_MAX,
-};
 use bytes::Bytes;
+use daemon_base::{bounds::Bounds, budget::HeldBytes, clock, net::http_io::READ_BYTES_MAX};
 use futures_util::{
     StreamExt,
     stream::{self, LocalBoxStream},

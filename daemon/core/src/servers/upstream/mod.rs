@@ -17,26 +17,24 @@ pub mod stdio;
 pub use list_changes::{DefinitionKeeper, EndedConnection, ListChanges};
 pub use profile::Profile;
 
-use crate::{
-    auth::credentials::Credentials,
-    base::{
-        bounds::Bounds,
-        budget::ByteShare,
-        clock,
-        heap::apart,
-        metrics::{HTTP_ERROR, Metrics, THROTTLED},
-        timer::DeadlineTimer,
-        view::{AddressPin, HttpTarget, HttpTransport, Server, Transport},
-    },
+use crate::{auth::credentials::Credentials, servers::spawner::Spawner};
+use bytes::Bytes;
+use daemon_base::{
+    bounds::Bounds,
+    budget::ByteShare,
+    clock,
+    heap::apart,
     lock,
+    metrics::{HTTP_ERROR, Metrics, THROTTLED},
     net::{
         http_client::{HttpBody, HttpClient, HttpError, HttpErrorKind, PoolUser},
         http_io::Response,
     },
-    servers::spawner::Spawner,
+    timer::DeadlineTimer,
+    view::{AddressPin, HttpTarget, HttpTransport, Server, Transport},
 };
-use bytes::Bytes;
-use proto::{http1::Fields, limit::Outcome};
+use proto::http1::Fields;
+use proto_ledger::limit::Outcome;
 use std::{
     net::SocketAddr,
     rc::Rc,

@@ -1,6 +1,6 @@
 //! Follows the cursors of a list, also those of a server that ends it oddly.
 
-use crate::base::{
+use daemon_base::{
     clock,
     hash::fingerprint,
     view::{Server, without_credentials},

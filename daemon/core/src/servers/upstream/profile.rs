@@ -5,10 +5,7 @@ use super::{
     bridge::Watches,
     client::{Client, Greeted},
 };
-use crate::{
-    base::{clock, view::Server},
-    lock,
-};
+use daemon_base::{clock, lock, view::Server};
 use http::StatusCode;
 use proto::mcp::{Capabilities, Description, Era, skills::DynamicSkills};
 use std::{

@@ -11,17 +11,15 @@ use super::{
     http::{self, Endpoint, SessionId, credentials, redirect},
     messages::{self, Messages},
 };
-use crate::{
-    base::{
-        clock,
-        tasks::spawn_local,
-        turns::ReadPace,
-        view::{HttpTarget, Server, without_credentials},
-    },
-    net::fetch::retry_after,
-};
 use ::http::StatusCode;
 use bytes::Bytes;
+use daemon_base::{
+    clock,
+    net::fetch::retry_after,
+    tasks::spawn_local,
+    turns::ReadPace,
+    view::{HttpTarget, Server, without_credentials},
+};
 use futures_util::{StreamExt as _, stream::FuturesUnordered};
 use proto::scan::Object;
 use std::{sync::Arc, time::Duration};

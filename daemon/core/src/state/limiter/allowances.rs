@@ -1,7 +1,7 @@
 //! Asks the ledger for the node's allowances, and releases those that have ended.
 
 use super::{lock, state::LimiterState};
-use proto::{
+use proto_ledger::{
     limit::{
         Identity,
         lease::{Allowance, Subject},

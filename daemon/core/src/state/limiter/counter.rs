@@ -5,11 +5,9 @@ use super::{
     rate::{Inner, Rate},
     timers::Timers,
 };
-use crate::base::permit::Permit;
-use proto::{
-    limit::{Charge, CounterKey, Kind, Limit, lease::QuotaDenial},
-    policy::Code,
-};
+use daemon_base::permit::Permit;
+use proto::policy::Code;
+use proto_ledger::limit::{Charge, CounterKey, Kind, Limit, lease::QuotaDenial};
 use std::sync::{
     Arc, OnceLock,
     atomic::{AtomicU64, Ordering},
@@ -18,7 +16,7 @@ use std::sync::{
 /// Most bytes of a scope's or key's value that are kept for display.
 const NAME_BYTES_MAX: usize = 128;
 /// Hint for a retry when no quota was available.
-pub(super) const UNREACHABLE_RETRY_MS: u64 = proto::limit::lease::RETRY_MS;
+pub(super) const UNREACHABLE_RETRY_MS: u64 = proto_ledger::limit::lease::RETRY_MS;
 
 /// [`super::ReserveError`] without the index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -2,12 +2,10 @@
 //! hold over any number of processes, whenever they are killed.
 
 use super::ReserveError;
-use crate::base::{clock, file, sys::files};
-use platform::atomic_file::AtomicFile;
-use proto::{
-    limit::{Charge, CounterKey, Identity, Kind, Limit, Outcome, Settled},
-    policy::{Code, Usage},
-};
+use cluster_platform::atomic_file::AtomicFile;
+use daemon_base::{clock, file, sys::files};
+use proto::policy::{Code, Usage};
+use proto_ledger::limit::{Charge, CounterKey, Identity, Kind, Limit, Outcome, Settled};
 use serde::{Deserialize, Serialize};
 use std::{
     collections::BTreeMap,
@@ -273,9 +271,9 @@ pub(super) struct CounterFile {
 
 impl CounterFile {
     pub(super) fn open(directory: &Path) -> io::Result<(Self, Counters)> {
-        let lock = platform::sys::directory_lock(directory).or_else(|_| {
+        let lock = cluster_platform::sys::directory_lock(directory).or_else(|_| {
             files::create_private_directory(directory)?;
-            platform::sys::directory_lock(directory)
+            cluster_platform::sys::directory_lock(directory)
         })?;
         let began = clock::instant();
         loop {
@@ -351,7 +349,7 @@ mod tests {
     #[test]
     fn a_rolling_limit_admits_again_as_each_call_leaves_its_span() {
         let limit = Arc::new(Limit {
-            kind: Kind::Rate(proto::limit::Window::Rolling(60_000)),
+            kind: Kind::Rate(proto_ledger::limit::Window::Rolling(60_000)),
             ..super::super::tests::plain(1, 2)
         });
         let charge = super::super::tests::charge(&limit, 1);

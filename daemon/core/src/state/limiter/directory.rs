@@ -12,14 +12,9 @@ use super::{
     counter_file::{CounterFile, Counters, Receipt},
     reservation::{Charged, HeldCharge, Reservation},
 };
-use crate::{
-    base::{clock, logs::tell_user, permit::PermitsBy, tasks::spawn},
-    lock,
-};
-use proto::{
-    limit::{Charge, CounterKey, Kind, Limit, Outcome, Settled},
-    policy::{Code, Policy, Usage},
-};
+use daemon_base::{clock, lock, logs::tell_user, permit::PermitsBy, tasks::spawn};
+use proto::policy::{Code, Policy, Usage};
+use proto_ledger::limit::{Charge, CounterKey, Kind, Limit, Outcome, Settled};
 use std::{
     collections::{BTreeMap, BTreeSet},
     io,

@@ -5,8 +5,10 @@
 //! so that their hash tables are almost full at the maximum number of counters, which wastes the least memory.
 
 use super::{counter::CounterLabels, lock};
-use crate::base::permit::Permit;
-use proto::limit::{CounterKey, Identity, Kind, Limit, lease::IdleState, ledger::NodeSession};
+use daemon_base::permit::Permit;
+use proto_ledger::limit::{
+    CounterKey, Identity, Kind, Limit, lease::IdleState, ledger::NodeSession,
+};
 use smallvec::SmallVec;
 use std::{
     collections::HashMap,
@@ -305,7 +307,7 @@ fn read(bytes: &mut &[u8]) -> Option<u128> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::base::permit::Permits;
+    use daemon_base::permit::Permits;
 
     #[test]
     fn what_is_put_to_rest_is_found_again_exactly() {
@@ -348,6 +350,8 @@ mod tests {
     }
 
     fn limit_end(window: u64) -> u64 {
-        proto::limit::Window::Duration(60_000).bounds_ms(window).1
+        proto_ledger::limit::Window::Duration(60_000)
+            .bounds_ms(window)
+            .1
     }
 }

@@ -2,9 +2,9 @@
 //! an earlier one ends would be wrong.
 
 use super::{ReserveError, counter::ChargeError, lock, state::LimiterState};
-use proto::{
+use proto::policy::Code;
+use proto_ledger::{
     limit::{Charge, CounterKey, Kind, lease::QuotaDenial, ledger::Counters},
-    policy::Code,
     time::Now,
 };
 use std::{cmp::Reverse, collections::HashMap, time::Duration};

@@ -1,8 +1,8 @@
 //! The limiter's metrics. Calls that are served from a bucket do not touch them.
 
-use crate::base::metrics::Ledger;
 use cluster::wire::Push;
-use proto::limit::ledger::{LeaseOutcome, Refusal};
+use daemon_base::metrics::Ledger;
+use proto_ledger::limit::ledger::{LeaseOutcome, Refusal};
 use std::{
     sync::{Arc, OnceLock},
     time::Duration,

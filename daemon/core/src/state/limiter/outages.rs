@@ -4,9 +4,9 @@
 //! The file has the format's version in its first line. Each further line has a counter's key, the
 //! end of its window and its units, and replaces earlier lines of that counter.
 
-use crate::{base::file, lock};
-use platform::atomic_file;
-use proto::limit::{CounterKey, Settled};
+use cluster_platform::atomic_file;
+use daemon_base::{file, lock};
+use proto_ledger::limit::{CounterKey, Settled};
 use std::{
     collections::HashMap,
     fs::File,

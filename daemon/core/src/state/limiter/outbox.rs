@@ -2,9 +2,9 @@
 //! to the holders.
 
 use super::{lock, state::LimiterState};
-use crate::base::tasks::spawn;
 use cluster::wire::LogPosition;
-use proto::{
+use daemon_base::tasks::spawn;
+use proto_ledger::{
     limit::{
         Kind,
         lease::{Balance, LeaseResponse, Message, PendingRequest},

@@ -1,14 +1,14 @@
 //! A counter of amounts in windows: its bucket, its holder, and the calls that wait.
 
 use super::lock;
-use proto::limit::{
+use proto::policy::BUDGET_RULE;
+use proto_ledger::limit::{
     Charge, CounterKey, HashKey, Kind, Limit, Scope, Window,
     bucket::{Bucket, Ticket},
     identity::counter_key,
     lease::{Holder, QuotaDenial, Subject, WaitingCall},
     ledger::{Definition, Group},
 };
-use proto::policy::BUDGET_RULE;
 use std::sync::{Mutex, MutexGuard};
 use tokio::sync::oneshot;
 

@@ -1,11 +1,11 @@
 //! Gives quota back: when the leader recalls it, when a limit changes, and when the node stops.
 
 use super::{counter::Counter, lock, state::LimiterState};
-use crate::base::clock;
 use cluster::wire::Push;
-use proto::{
+use daemon_base::clock;
+use proto::policy::Code;
+use proto_ledger::{
     limit::{CounterKey, Identity, ledger::NodeSession},
-    policy::Code,
     time::Now,
 };
 use std::{

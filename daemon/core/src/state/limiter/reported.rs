@@ -5,11 +5,9 @@
 //! failed. So a call also ends when its session begins another turn, or after [`LIFE_MS`].
 
 use super::ReserveError;
-use crate::base::{clock, logs::tell_user, state_file::StateFile};
-use proto::{
-    limit::{Charge, Kind},
-    policy::Code,
-};
+use daemon_base::{clock, logs::tell_user, state_file::StateFile};
+use proto::policy::Code;
+use proto_ledger::limit::{Charge, Kind};
 use serde::{Deserialize, Serialize};
 use std::{io, path::Path};
 

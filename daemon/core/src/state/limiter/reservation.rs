@@ -5,8 +5,8 @@ use super::{
     directory::StoredCharge,
     outages::Outage,
 };
-use crate::base::permit::Permit;
-use proto::{
+use daemon_base::permit::Permit;
+use proto_ledger::{
     limit::{Limit, Outcome, RefundOn, Settled, bucket::Ticket},
     time::Now,
 };

@@ -7,7 +7,7 @@ use super::{
     lock,
     state::LimiterState,
 };
-use proto::{
+use proto_ledger::{
     limit::{CounterKey, Identity, Kind, Limit, Scale, Scope, lease::CounterView},
     time::Now,
 };

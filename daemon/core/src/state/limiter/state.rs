@@ -11,17 +11,17 @@ use super::{
     timers::Timers,
     work::IN_FLIGHT_CHECK_NS,
 };
-use crate::base::permit::{Permit, PermitsBy};
 use cluster::handle::{Clock, Error, Handle};
+use daemon_base::permit::{Permit, PermitsBy};
 use dashmap::{DashMap, mapref::entry::Entry};
-use proto::{
+use proto::policy::Code;
+use proto_ledger::{
     limit::{
         Charge, CounterKey, Identity, Kind, Limit,
         bucket::Bucket,
         lease::{Allowances, Holder, Outbox, REPORT_TICK_NS, WAIT_MAX_NS, next_tick_ns},
         ledger::{Definition, NodeSession},
     },
-    policy::Code,
     time::Now,
 };
 use std::{
@@ -88,7 +88,7 @@ impl std::fmt::Debug for LimiterState {
 
 impl LimiterState {
     pub(super) fn new(handle: Handle, counters_max: usize, clock: Clock) -> Self {
-        let seed = u64::from_le_bytes(crate::base::clock::random());
+        let seed = u64::from_le_bytes(daemon_base::clock::random());
         Self {
             handle,
             clock,

@@ -8,10 +8,10 @@ use super::{
     state::LimiterState,
     waiting::{take_from_allowance, wait_for_quota},
 };
-use crate::base::clock;
-use proto::{
+use daemon_base::clock;
+use proto::policy::Code;
+use proto_ledger::{
     limit::{Charge, Kind, OnUnreachable, bucket::Ticket},
-    policy::Code,
     time::Now,
 };
 use std::sync::Arc;

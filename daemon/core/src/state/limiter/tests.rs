@@ -7,9 +7,9 @@ mod shown;
 mod threads;
 
 use super::*;
-use crate::base::clock::{self, simulate as run};
 use cluster::memory::{InMemoryLedger, LedgerMode};
-use proto::limit::{
+use daemon_base::clock::{self, simulate as run};
+use proto_ledger::limit::{
     Identity, OnUnreachable, Outcome, RefundOn, Scale, Scope, Settled, Window, ledger::Bounds,
 };
 use std::{ops::Deref, sync::Mutex};

@@ -1,7 +1,7 @@
 //! When each counter is processed next.
 
 use super::{counter::Counter, lock};
-use proto::limit::CounterKey;
+use proto_ledger::limit::CounterKey;
 use std::{
     collections::{BTreeMap, HashSet, btree_map::Entry},
     sync::{Mutex, atomic::Ordering},

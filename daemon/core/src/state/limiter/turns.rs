@@ -5,7 +5,7 @@
 //! counter's line. So callers take turns, and one burst does not get the others denied.
 
 use dashmap::DashMap;
-use proto::limit::CounterKey;
+use proto_ledger::limit::CounterKey;
 use std::sync::Arc;
 use tokio::sync::{Mutex, OwnedMutexGuard};
 

@@ -6,8 +6,8 @@ use super::{
     rate::{self, Inner, Rate, WaitResult},
     state::LimiterState,
 };
-use crate::base::clock;
-use proto::{
+use daemon_base::clock;
+use proto_ledger::{
     limit::{
         Charge, Kind,
         bucket::Ticket,

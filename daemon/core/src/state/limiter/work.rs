@@ -8,7 +8,7 @@ use super::{
     state::LimiterState,
 };
 use cluster::wire::Push;
-use proto::{
+use proto_ledger::{
     limit::{
         lease::{Effect, REPORT_TICK_NS, next_tick_ns},
         ledger::NodeSession,

@@ -4,8 +4,9 @@
 //! the marks lengthens them by that file.
 
 use super::MarkStore;
-use crate::base::{logs::tell_user, state_file::StateFile};
-use proto::{marks::MarkedCaller, policy::Policy};
+use daemon_base::{logs::tell_user, state_file::StateFile};
+use proto::policy::Policy;
+use proto_ledger::marks::MarkedCaller;
 use serde::{Deserialize, Serialize};
 use std::{
     collections::{BTreeMap, BTreeSet},

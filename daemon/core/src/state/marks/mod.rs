@@ -12,10 +12,10 @@ pub use reports::{Reporting, Working};
 pub use sharers::MarkOwners;
 pub use store::MarkStore;
 
-use crate::base::clock;
+use daemon_base::clock;
 use dashmap::DashMap;
 use futures_util::future::try_join_all;
-use proto::{
+use proto_ledger::{
     id::GrantId,
     marks::{Change, FRESH_MS, MarkingCall, Page, Query, report_interval_ms},
     time::Now,

@@ -4,9 +4,9 @@
 //! long as the caller has a call in flight, or the report has not succeeded.
 
 use super::{CallerMarks, MarkOwners, NS_PER_MS};
-use crate::base::{clock, tasks::spawn};
+use daemon_base::{clock, tasks::spawn};
 use futures_util::future::join_all;
-use proto::{
+use proto_ledger::{
     id::GrantId,
     marks::{LAST_MS, MarkingCall, Query, report_interval_ms},
     time::Now,

@@ -2,8 +2,8 @@
 //! `client` changes, also while no node runs.
 
 use super::CallerMarks;
-use crate::base::view::{Grant, View};
-use proto::id::GrantId;
+use daemon_base::view::{Grant, View};
+use proto_ledger::id::GrantId;
 use std::{collections::BTreeSet, sync::Arc};
 
 /// Most other grants of its client that a call marks by their own ids. Each costs a write.

@@ -1,13 +1,11 @@
 //! Where marks are kept: in the cluster, or in one file for all `wrap`s of a user.
 
 use super::durations;
-use crate::{
-    base::{clock, state_file::StateFile},
-    state::storage::{Operation, Storage, StorageError},
-};
+use crate::state::storage::{Operation, Storage, StorageError};
 use cluster::handle::{Error, Handle};
-use proto::{
-    admin::marks::{MarkList, MarkOfCaller},
+use daemon_base::{clock, state_file::StateFile};
+use proto::admin::marks::{MarkList, MarkOfCaller};
+use proto_ledger::{
     marks::{CLEAR_WAIT_MS, Change, MarkedCaller, Marks, Page, Query, TableHead},
     time::rfc3339,
 };
@@ -191,7 +189,7 @@ impl Operation for Query {
 }
 
 impl Operation for Change {
-    type Output = Result<(), proto::marks::Refusal>;
+    type Output = Result<(), proto_ledger::marks::Refusal>;
 
     async fn in_cluster(self, handle: &Handle) -> Result<Self::Output, StorageError> {
         Ok(handle.change_marks(self).await?)

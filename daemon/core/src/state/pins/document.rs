@@ -1,14 +1,14 @@
 //! The pins of one server: which forms of its definitions are accepted, and which others it has shown.
 
 use super::served::{ChangesInResult, is_old};
-use crate::base::hash::sha256;
+use daemon_base::hash::sha256;
 use proto::{
     admin::pins::{ChangedDefinition, Settlement},
     held::arguments::canonical,
     mcp::DefinitionKind,
     scan::{Object, Value, value::Type},
-    time::rfc3339,
 };
+use proto_ledger::time::rfc3339;
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, sync::Arc};
 

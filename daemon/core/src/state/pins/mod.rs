@@ -4,32 +4,27 @@
 //! that passes is observed in that copy at once, and saved apart from the request. The node whose write records a change is the
 //! one that reports it.
 
-mod comparison;
 mod document;
 mod served;
 mod server;
 mod settled;
 mod store;
 
-pub use comparison::{Comparison, comparison, set_digest};
 pub(crate) use document::Sighting;
 pub use document::{PinDocument, digest_of};
 pub use server::{ServerPins, ToolPins};
 pub use settled::digest_in_any_era;
 pub use store::PinStore;
 
-use crate::{
-    base::{clock, metrics::Metrics, tasks::spawn, view::ActiveView},
-    lock,
-};
+use daemon_base::{clock, lock, metrics::Metrics, tasks::spawn, view::ActiveView};
 use dashmap::DashMap;
 use futures_util::future::join_all;
 use proto::{
     admin::pins::Settlement,
-    id::ServerName,
     mcp::DefinitionKind,
     scan::{KnownList, Value},
 };
+use proto_ledger::id::ServerName;
 use server::KnownPins;
 use std::{
     collections::BTreeSet,

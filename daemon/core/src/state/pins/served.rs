@@ -3,7 +3,7 @@
 //! A server may have two versions at once, such as an old process beside a new one. So a list with
 //! another form does not show that a change is gone, unless its reader was the last to have it.
 
-use crate::base::clock;
+use daemon_base::clock;
 use std::{
     collections::HashMap,
     time::{Duration, Instant},

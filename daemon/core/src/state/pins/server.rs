@@ -4,7 +4,7 @@ use super::{
     document::{BYTES_MAX, Definition, PinDocument, Sighting},
     served::{ChangesInResult, ServedChanges},
 };
-use crate::{base::clock, lock};
+use daemon_base::{clock, lock};
 use proto::{mcp::DefinitionKind, replies::AcceptedDefinitions};
 use std::{
     any::{Any, TypeId},

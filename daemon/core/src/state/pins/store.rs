@@ -5,14 +5,12 @@
 //! has a `#`, so these are not taken for credentials.
 
 use super::document::{BYTES_MAX, PinDocument, VERSION};
-use crate::{
-    base::{clock, hash::fingerprint, state_file::StateFile},
-    state::storage::{Operation, Storage, StorageError},
-};
+use crate::state::storage::{Operation, Storage, StorageError};
 use cluster::handle::Handle;
+use cluster_platform::sys::FileStamp;
+use daemon_base::{clock, hash::fingerprint, state_file::StateFile};
 use flate2::{Compression, read::DeflateDecoder, write::DeflateEncoder};
-use platform::sys::FileStamp;
-use proto::vault::{Change, Query, Refusal, VALUE_BYTES_MAX};
+use proto_ledger::vault::{Change, Query, Refusal, VALUE_BYTES_MAX};
 use serde::{Deserialize, Serialize};
 use std::{
     collections::BTreeMap,
@@ -285,7 +283,10 @@ fn part_key(server: &str, head: &Head, number: usize) -> Arc<str> {
     format!("#pinned/{server}/{:016x}/{number}", head.id).into()
 }
 
-async fn record(handle: &Handle, key: Arc<str>) -> Result<Option<proto::vault::Record>, String> {
+async fn record(
+    handle: &Handle,
+    key: Arc<str>,
+) -> Result<Option<proto_ledger::vault::Record>, String> {
     Ok(handle
         .vault(Query::One(key))
         .await

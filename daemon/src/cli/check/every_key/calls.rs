@@ -1,7 +1,7 @@
 //! Generates calls, and has the gateway's own look-up of grants and its policies decide them.
 
 use super::Checked;
-use crate::view::{Credential, Grant, Identity, View};
+use daemon_base::view::{Credential, Grant, Identity, View};
 use proto::{
     policy::{Baseline, Loaded, Rating, Risk, Target, TargetKind, ToolRisk},
     trial::{self, Circumstances, Trial},
@@ -90,7 +90,7 @@ fn callers(view: &View, server: &str) -> Vec<(String, Arc<Grant>)> {
             audiences: Box::default(),
             claims_json: json!({ "sub": name, "groups": groups }).to_string().into(),
             is_withdrawn: Arc::default(),
-            sign_in: crate::view::SignInTag::NONE,
+            sign_in: daemon_base::view::SignInTag::NONE,
             standing: Default::default(),
             challenge: Default::default(),
         };

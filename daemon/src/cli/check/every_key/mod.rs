@@ -10,11 +10,8 @@ mod calls;
 mod edits;
 
 use super::{Checked, Findings, against, report_config, report_policy};
-use crate::{
-    cli::schema::{self, SchemaFile},
-    config,
-    control::changes,
-};
+use crate::cli::schema::{self, SchemaFile};
+use daemon_admin::control::changes;
 use proto::{doc, policy::Glob};
 use serde::Deserialize;
 use serde_json::Value;
@@ -117,7 +114,7 @@ fn read(file: SchemaFile, path: &Path, document: &Value) -> Result<Checked, Valu
         report_config(
             &mut out,
             path,
-            config::load_for_review(path, &text),
+            daemon_config::load_for_review(path, &text),
             None,
             false,
         )

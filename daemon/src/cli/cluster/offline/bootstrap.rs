@@ -4,8 +4,8 @@
 //! can tell the two apart. The Helm chart writes a deadline to a file, and names that in the
 //! environment: an image of an earlier release would reject a new key in the configuration.
 
-use crate::{clock, file};
-use proto::time::{parse_rfc3339, rfc3339};
+use daemon_base::{clock, file};
+use proto_ledger::time::{parse_rfc3339, rfc3339};
 use std::{env, path::Path};
 
 const DEADLINE_BYTES_MAX: u64 = 64;

@@ -1,17 +1,15 @@
 //! Finds the restored servers whose sealed secrets no key of this node opens.
 
-use crate::{
-    config,
-    seal::secret::{SecretKeys, sealed_values},
-};
-use proto::control::{Control, Kind, Resource};
+use daemon_base::seal::secret::{SecretKeys, sealed_values};
+use proto_ledger::control::{Control, Kind, Resource};
 use serde_json::Value;
 use std::path::Path;
 
 /// Names those servers, and says what brings them back. `config` has the node's vault keys.
 pub(super) fn warning(control: &Control, config: &Path, data_dir: &Path) -> Option<String> {
     // A restore must also work while the configuration's secrets are still missing.
-    let vault_keys = config::load(config, 1).map(|loaded| loaded.view.auth.vault_keys.clone());
+    let vault_keys =
+        daemon_config::load(config, 1).map(|loaded| loaded.view.auth.vault_keys.clone());
     let doubt = match vault_keys {
         Ok(_) => "",
         Err(_) => {

@@ -1,12 +1,12 @@
 //! What the hook decides about the calls of servers that no `wrap` has started.
 
 use super::{PLUGIN, TILL, allowing, hooked, status};
-use serde_json::{Value, json};
-use support::setups::{
+use daemon_tests_support::setups::{
     hooks::{CLAUDE_SETTINGS, CODEX_HOOKS, HookedCall, Verdict},
     import::assert_says,
     protect::{Laptop, SHOP, demo_entry, terminal},
 };
+use serde_json::{Value, json};
 
 fn till<'l>(laptop: &'l Laptop, tool: &str) -> HookedCall<'l> {
     laptop.claude_call("home/shop", PLUGIN, tool)
@@ -21,7 +21,11 @@ fn approve_all(laptop: &Laptop) {
         let mut command = laptop.program_in("home", "tollgate");
         command.args(["approvals", "approve", approval["id"].as_str().unwrap()]);
         let output = command.stdin(terminal).output().unwrap();
-        assert!(output.status.success(), "{}", support::told(&output));
+        assert!(
+            output.status.success(),
+            "{}",
+            daemon_tests_support::told(&output)
+        );
     }
 }
 
@@ -347,7 +351,7 @@ fn the_dashboard_denies_a_tool_that_only_the_hook_has_seen() {
     let dashboard = laptop.dashboard();
     let page = dashboard.tab.page("servers/show?name=till");
     assert_says(&page, r#"data-tool="list_orders" data-outcome="passes""#);
-    let target = support::setups::protect::target_field(&page);
+    let target = daemon_tests_support::setups::protect::target_field(&page);
     let fields = [
         ("name", "till"),
         target,
@@ -370,7 +374,7 @@ fn a_tool_in_doubt_that_the_dashboard_lets_pass_does_so_with_any_arguments() {
     assert_says(&page, "Claude Code, through its hook");
     let fields = [
         ("name", "till"),
-        support::setups::protect::target_field(&page),
+        daemon_tests_support::setups::protect::target_field(&page),
         ("tool", "storage"),
         ("outcome", "passes"),
     ];

@@ -1,12 +1,12 @@
 //! What `status` says of a hook that no client confirms, and of other people's hooks.
 
 use super::{PLUGIN, TILL, allowing, hooked, make_a_call, status};
-use serde_json::{Value, json};
-use support::setups::{
+use daemon_tests_support::setups::{
     hooks::{CLAUDE_SETTINGS, CODEX_HOOKS, Verdict},
     import::assert_says,
     protect::Laptop,
 };
+use serde_json::{Value, json};
 
 fn said(laptop: &Laptop) -> String {
     laptop.run_in("home/shop", "status").unwrap()
@@ -146,7 +146,7 @@ fn a_wrap_does_not_ask_in_a_form_that_a_hook_could_answer() {
         let params = json!({ "name": "delete_customer", "arguments": { "id": "1" } });
         wrap.send(json!({ "jsonrpc": "2.0", "id": 9, "method": "tools/call", "params": params }));
         wrap.lines
-            .recv_timeout(support::PATIENCE)
+            .recv_timeout(daemon_tests_support::PATIENCE)
             .unwrap()
             .to_string()
     };

@@ -1,9 +1,7 @@
 //! The command that a client runs: how it answers, and where it finds Tollgate.
 
 use super::{TILL, allowing, hooked, make_a_call, status};
-use serde_json::{Value, json};
-use std::{fs, os::unix::fs::symlink};
-use support::{
+use daemon_tests_support::{
     setups::{
         hooks::{CLAUDE_SETTINGS, CODEX_HOOKS, Verdict},
         import::assert_says,
@@ -11,6 +9,8 @@ use support::{
     },
     tollgate_binary,
 };
+use serde_json::{Value, json};
+use std::{fs, os::unix::fs::symlink};
 
 /// Both clients' settings come from a machine that has Tollgate in another place.
 fn with_shared_settings() -> Laptop {
@@ -89,7 +89,11 @@ fn claude_codes_hook_gets_a_path_where_the_name_would_soon_not_be_found() {
             .args(["protect", "--yes", "--hooks"])
             .output()
             .unwrap();
-        assert!(output.status.success(), "{}", support::told(&output));
+        assert!(
+            output.status.success(),
+            "{}",
+            daemon_tests_support::told(&output)
+        );
         assert_eq!(program_of_claude_code(&laptop), program);
     }
 }

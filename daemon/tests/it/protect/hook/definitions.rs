@@ -1,13 +1,13 @@
 //! The definitions that `protect` lists for the hook, and the way out that each question names.
 
 use super::{PLUGIN, TILL, allowing, hooked};
-use serde_json::{Value, json};
-use std::{fs, io::Write as _};
-use support::setups::{
+use daemon_tests_support::setups::{
     hooks::{CLAUDE_SETTINGS, HookedCall, Verdict},
     import::assert_says,
     protect::{Laptop, SHOP, terminal},
 };
+use serde_json::{Value, json};
+use std::{fs, io::Write as _};
 
 const STARTED: &str = "home/shop/started";
 /// By their names, the first two tools would ask and the third would pass.
@@ -117,7 +117,11 @@ fn follow_advice(laptop: &Laptop, text: &str) {
     let mut shell = laptop.program_in("home", "sh");
     shell.args(["-c", command.lines().next().unwrap()]);
     let output = shell.stdin(terminal).output().unwrap();
-    assert!(output.status.success(), "{}", support::told(&output));
+    assert!(
+        output.status.success(),
+        "{}",
+        daemon_tests_support::told(&output)
+    );
 }
 
 #[test]

@@ -1,9 +1,7 @@
 //! Who judges a call: `wrap` where it has started the server, and otherwise the hook.
 
 use super::{allowing, hooked, status};
-use serde_json::{Value, json};
-use std::fs;
-use support::{
+use daemon_tests_support::{
     piped::Piped,
     setups::{
         hooks::{HookedCall, Verdict},
@@ -12,6 +10,8 @@ use support::{
         rules::code,
     },
 };
+use serde_json::{Value, json};
+use std::fs;
 
 const DEMO: (&str, &str) = ("project", "demo");
 const RUNNING: &str = "home/.local/state/tollgate/running";

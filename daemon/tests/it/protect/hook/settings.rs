@@ -1,13 +1,13 @@
 //! How `protect` installs the hook, takes it out, and says what is guarded.
 
 use super::{hooked, make_a_call, status};
-use serde_json::json;
-use std::{fs, path::Path};
-use support::setups::{
+use daemon_tests_support::setups::{
     hooks::{CLAUDE_SETTINGS, CODEX_HOOKS},
     import::assert_says,
     protect::{Laptop, SHOP, demo_entry},
 };
+use serde_json::json;
+use std::{fs, path::Path};
 
 const OWN_SETTINGS: &str = "{\n\t\"model\": \"m\",\n\t\"hooks\": {\"PreToolUse\": [{\"hooks\": [{\"command\": \"lint\"}]}]}\n}";
 
@@ -106,7 +106,7 @@ fn without_its_program_the_hook_denies_and_says_what_to_delete() {
     );
     let run = |words: &[&str]| {
         let output = laptop.program_in("home/shop", &aside).args(words).output();
-        support::told(&output.unwrap())
+        daemon_tests_support::told(&output.unwrap())
     };
     assert_says(&run(&["status"]), "gone/tollgate, which is gone");
     run(&["protect", "--yes"]);
@@ -272,7 +272,7 @@ fn a_hook_whose_program_lacks_the_command_does_not_count() {
     let mut status = laptop.program_in("home", &laptop.path("bin/tollgate"));
     let said = status.env("PATH", "/usr/bin:/bin").arg("status").output();
     assert_says(
-        &support::told(&said.unwrap()),
+        &daemon_tests_support::told(&said.unwrap()),
         "tollgate-older, which is too old",
     );
     laptop.protect("--yes --hooks").unwrap();

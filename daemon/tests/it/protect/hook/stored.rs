@@ -2,13 +2,13 @@
 //! version 1 of its later formats, which were made from their descriptions and never change.
 
 use super::PLUGIN;
-use serde_json::json;
-use std::{fs, path::Path};
-use support::setups::{
+use daemon_tests_support::setups::{
     hooks::{CLAUDE_SETTINGS, Verdict},
     import::assert_says,
     protect::{Laptop, SHOP, demo_entry},
 };
+use serde_json::json;
+use std::{fs, path::Path};
 
 const FIXTURE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/stored/hook-1");
 const FORMATS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/stored/hook-observed-1");
@@ -31,7 +31,7 @@ fn copy(laptop: &Laptop, below: &Path) {
             "/home/ana/.claude/settings.json",
             &laptop.path(CLAUDE_SETTINGS),
         ]
-        .map(daemon::hash::fingerprint);
+        .map(daemon_base::hash::fingerprint);
         laptop.write(&path.to_str().unwrap().replace(&old, &new), &text);
     }
 }
@@ -88,7 +88,7 @@ fn the_first_observations_and_listed_definitions_are_read() {
     laptop.track(".mcp.json");
     laptop.answering("y", "--hooks --list-tools").unwrap();
     let stored = |name| fs::read_to_string(Path::new(FORMATS).join(name));
-    let name = daemon::hash::fingerprint(&laptop.path(CLAUDE_SETTINGS));
+    let name = daemon_base::hash::fingerprint(&laptop.path(CLAUDE_SETTINGS));
     let observed = format!("{STATE}/protect/{name}.observed.json");
     laptop.write(&observed, &stored("observed.json").unwrap());
     let files = fs::read_dir(laptop.path(&format!("{STATE}/wrap/demo@shop"))).unwrap();

@@ -5,9 +5,9 @@ use crate::differential::{
     link::{Arrival, Link},
     server::{LEGACY, MODERN, VERSION_KEY, is_request},
 };
+use daemon_tests_support::{PATIENCE, clock};
 use serde_json::{Value, json};
 use std::{collections::HashMap, net::SocketAddr, sync::Arc, time::Duration};
-use support::{PATIENCE, clock};
 
 const KINDS: [&str; 3] = ["tools", "prompts", "resources"];
 

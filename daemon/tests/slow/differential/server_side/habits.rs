@@ -5,6 +5,7 @@ use crate::differential::{
     server::{LEGACY, is_request, read_request, wait_for},
     wire::Outlet,
 };
+use daemon_tests_support::pause;
 use serde::Serialize;
 use serde_json::{Value, json};
 use std::{
@@ -14,7 +15,6 @@ use std::{
     thread,
     time::Duration,
 };
-use support::pause;
 
 /// How long a command takes for a list, so that lists which are requested together overlap.
 const LIST_TIME: Duration = Duration::from_millis(40);

@@ -11,11 +11,11 @@ mod restarts;
 
 use super::{first_difference, link::Link, seeds, server::command_to, ways::Way};
 use agent::Agent;
+use daemon_tests_support::*;
 use habits::{Habit, HabitualServer, Seen};
+use loadtest_server::Rng;
 use serde_json::{Value, json};
 use std::{net::SocketAddr, sync::Arc, time::Duration};
-use support::*;
-use test_server::Rng;
 
 const SEEDS: u64 = 20;
 const WAYS: [Way; 3] = [Way::Direct, Way::OwnPath, Way::Merged];
@@ -110,7 +110,7 @@ impl Visit<'_> {
         let link = |is_modern| {
             let [program, args @ ..] = command_to(self.server.address);
             if is_direct && self.case.is_command {
-                return Link::lines(support::program(program).args(args), is_modern);
+                return Link::lines(daemon_tests_support::program(program).args(args), is_modern);
             }
             let path = match self.way {
                 Way::OwnPath => format!("/mcp/{}", self.name()),

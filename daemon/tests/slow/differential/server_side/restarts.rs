@@ -9,13 +9,13 @@ use super::{
     habits::{Habit, HabitualServer},
 };
 use crate::differential::{seeds, ways::Way};
-use rustix::process::Signal;
-use serde_json::Value;
-use std::net::SocketAddr;
-use support::{
+use daemon_tests_support::{
     nodes::{Node, RESTARTED},
     *,
 };
+use rustix::process::Signal;
+use serde_json::Value;
+use std::net::SocketAddr;
 
 const SEEDS: u64 = 12;
 

@@ -12,7 +12,7 @@ pub struct Token {
 }
 
 pub fn new_token() -> Token {
-    let text = encode_token(&daemon::clock::random());
+    let text = encode_token(&daemon_base::clock::random());
     let digest = aws_lc_rs::digest::digest(&aws_lc_rs::digest::SHA256, text.as_bytes());
     let sha256 = format!(
         "sha256:{}",

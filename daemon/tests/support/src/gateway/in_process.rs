@@ -2,12 +2,9 @@
 //! ledger, audit trail and admin socket, on the simulated machine of the test's thread.
 
 use crate::{REAL_PATIENCE, tollgate_binary};
-use daemon::{
-    config,
-    server::{Server, Signal, Source},
-    spawner::Spawner,
-};
-use platform::thread::{self, Thread};
+use cluster_platform::thread::{self, Thread};
+use daemon::server::{Server, Signal, Source};
+use daemon_core::servers::spawner::Spawner;
 use std::{
     net::SocketAddr,
     path::PathBuf,
@@ -28,7 +25,7 @@ pub struct InProcess {
 impl InProcess {
     /// Returns once the gateway serves this configuration.
     pub fn start(path: PathBuf) -> Self {
-        let config::Attempt { outcome, seen } = config::attempt(&path, 1, None);
+        let daemon_config::Attempt { outcome, seen } = daemon_config::attempt(&path, 1, None);
         let loaded = outcome.unwrap();
         let spawner = Spawner::start(tollgate_binary().as_ref()).unwrap();
         let spawner_pid = spawner.pid().unwrap();

@@ -10,6 +10,7 @@ pub use config::{Token, inline, new_token, sections};
 use crate::*;
 use config::{complete, with_data_dir};
 use in_process::InProcess;
+use loadtest_server::{Options, Running, Upstream};
 use serde_json::Value;
 use std::{
     ffi::OsStr,
@@ -21,7 +22,6 @@ use std::{
     sync::{Arc, Mutex},
 };
 use tempfile::TempDir;
-use test_server::{Options, Running, Upstream};
 
 /// The user and group of a gateway that is not root.
 pub const SERVICE_USER: u32 = 12_345;

@@ -38,7 +38,7 @@ impl Authority {
         let certificate = params.signed_by(&key, &self.issuer).unwrap();
         let file = self.dir.path().join(name);
         std::fs::write(&file, certificate.pem() + &key.serialize_pem()).unwrap();
-        let sha256 = daemon::hash::hash_token(certificate.der()).to_string();
+        let sha256 = daemon_base::hash::hash_token(certificate.der()).to_string();
         Issued { file, sha256 }
     }
 }

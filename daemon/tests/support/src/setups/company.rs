@@ -12,10 +12,10 @@ use crate::{
     issuer::{Issuer, changed},
     upstream,
 };
+use loadtest_server::Running;
 use serde_json::{Value, json};
 use std::{net::SocketAddr, path::Path};
 use tempfile::TempDir;
-use test_server::Running;
 
 pub struct Company {
     pub issuer: Issuer,

@@ -204,7 +204,7 @@ impl User {
     }
 
     pub fn file(&self, url: &str) -> PathBuf {
-        let name = daemon::hash::fingerprint(url);
+        let name = daemon_base::hash::fingerprint(url);
         self.0
             .path()
             .join(format!("tollgate/credentials/{name}.json"))

@@ -73,7 +73,7 @@ impl Laptop {
     /// The test process stands for the client and cannot restart, so the files get older or newer.
     pub fn date_files(&self, folder: &str, are_old: bool) {
         let hour = std::time::Duration::from_secs(3_600);
-        let now = platform::clock::system_time();
+        let now = cluster_platform::clock::system_time();
         let written = if are_old { now - 24 * hour } else { now + hour };
         for name in [".mcp.json", ".codex/config.toml"] {
             for folder in [folder, "home"] {

@@ -1,6 +1,7 @@
 //! Watches the files of a node that should write nothing.
 
 use crate::{Gate, Token, inline, pause, sections};
+use loadtest_server::Running;
 use serde_json::json;
 use std::{
     collections::BTreeMap,
@@ -8,7 +9,6 @@ use std::{
     path::{Path, PathBuf},
     time::{Duration, SystemTime},
 };
-use test_server::Running;
 
 pub const MAX: usize = 5;
 /// Longer than any pause between the writes that follow a call: its return, and its report.

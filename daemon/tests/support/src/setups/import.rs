@@ -50,7 +50,7 @@ impl Project {
             .env("HOME", self.path("home"))
             .env("KEY", "k")
             .env(
-                platform::simulated::SHIFT_VARIABLE,
+                cluster_platform::simulated::SHIFT_VARIABLE,
                 crate::wait::shift_ms().to_string(),
             );
         command

@@ -18,7 +18,7 @@ pub const VERIFIER: &str = "a-verifier-of-forty-three-characters-or-more";
 /// The section `auth`, whose new vault key is written to `dir`.
 pub fn auth(issuer: &Issuer, dir: &Path) -> Value {
     let key = dir.join("vault.key");
-    std::fs::write(&key, issuer::encoded(daemon::clock::random::<32>())).unwrap();
+    std::fs::write(&key, issuer::encoded(daemon_base::clock::random::<32>())).unwrap();
     json!({
         "issuer": issuer.url, "url": URL, "client_id": "gate", "own_tokens": true,
         "vault_key": { "file": key },

@@ -1,6 +1,6 @@
 //! Policies for the editor's form, and random changes to its rows.
 
-use daemon::policy_form::{
+use daemon_config::policy_form::{
     Action, Condition, Effect, Limit, PolicyForm, PolicySection, Row, Rule, SettingKey,
 };
 use proto::mask::DataKind;

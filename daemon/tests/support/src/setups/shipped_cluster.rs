@@ -1,6 +1,7 @@
 //! The cluster of `config/cluster`, started by the commands of the manual.
 
 use crate::{Client, free_port, send, tollgate_binary, within};
+use loadtest_server::{Options, Running, Upstream};
 use serde_json::{Value, json};
 use std::{
     fs,
@@ -11,7 +12,6 @@ use std::{
     time::Duration,
 };
 use tempfile::TempDir;
-use test_server::{Options, Running, Upstream};
 
 /// The token of the shipped configurations.
 pub const TOKEN: &str = "tg_dGhpcyB0b2tlbiBpcyBrbm93biB0byBldmVyeWJvZHk";

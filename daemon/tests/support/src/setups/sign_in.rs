@@ -1,14 +1,15 @@
 //! A gateway at which people sign in.
 
 use crate::{Client, Gate, RealTime, Reply, ask, eventually, issuer::changed, send};
-use daemon::{
-    identity::{Arrival, Departure, Identities, SignIn, SignInError},
+use daemon_base::{
+    sign_in::{Departure, SignInError},
     view::View,
 };
-use proto::limit::HashKey;
+use daemon_core::auth::identity::{Arrival, Identities, SignIn};
+use loadtest_server::Running;
+use proto_ledger::limit::HashKey;
 use serde_json::{Value, json};
 use std::{net::SocketAddr, sync::Arc};
-use test_server::Running;
 use url::{Position, Url};
 
 pub const CALLBACK: &str = "http://127.0.0.1:1/callback";
@@ -32,7 +33,7 @@ impl Nodes {
             "grants": [{ "id": "no", "who": { "sub": "bob" }, "revoked": true }],
         });
         Self {
-            view: daemon::config::load_text(&config.to_string(), "/".as_ref(), 1)
+            view: daemon_config::load_text(&config.to_string(), "/".as_ref(), 1)
                 .unwrap()
                 .view,
             identities: [(); 2].map(|()| Identities::new(None, &HashKey([7; 16]))),

@@ -12,9 +12,9 @@ use crate::{
     issuer::{Issuer, Key, changed, now_s},
     upstream,
 };
+use loadtest_server::Running;
 use serde_json::{Value, json};
 use std::net::SocketAddr;
-use test_server::Running;
 
 pub const EXCHANGE: &str = "urn:ietf:params:oauth:grant-type:token-exchange";
 pub const JWT_BEARER: &str = "urn:ietf:params:oauth:grant-type:jwt-bearer";

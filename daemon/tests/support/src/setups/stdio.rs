@@ -2,16 +2,18 @@
 
 use crate::{clock, tollgate_binary};
 use bytes::Bytes;
-use daemon::{
+use daemon_base::{
     metrics::Metrics,
+    view::{Rlimits, RunAs, StdioTarget},
+};
+use daemon_core::servers::{
     spawner::Spawner,
     upstream::{
         Call, Error, ExpectedReply, Reply,
         stdio::{Pool, Process},
     },
-    view::{Rlimits, RunAs, StdioTarget},
 };
-use proto::id::ServerName;
+use proto_ledger::id::ServerName;
 use serde_json::{Value, json};
 use std::{sync::LazyLock, time::Duration};
 

@@ -1,8 +1,8 @@
 //! A gateway whose calls can be stopped.
 
 use crate::{Gate, Token, calls::config};
+use loadtest_server::Running;
 use serde_json::json;
-use test_server::Running;
 
 pub fn echo(gate: &Gate, token: &Token) -> Option<String> {
     gate.client("s", token).call("echo", json!({})).denial()

@@ -1,7 +1,7 @@
 //! Opens copies of the fixtures in `daemon/tests/stored`.
 
 use crate::{Gate, Token, program_at, told, tollgate_binary};
-use proto::command::RULES_VERSION;
+use proto_ledger::command::RULES_VERSION;
 use std::{
     fs,
     os::unix::fs::PermissionsExt,

@@ -1,14 +1,14 @@
 //! What a person has spent under an exception still counts at a node that has been replaced.
 
 use super::last_release;
-use rustix::process::Signal;
-use serde_json::json;
-use support::{
+use daemon_tests_support::{
     issuer::Issuer,
     nodes::{Node, four_with},
     setups::sign_in::{client, config, has_keys},
     *,
 };
+use rustix::process::Signal;
+use serde_json::json;
 
 #[test]
 #[ignore = "run by .ci/long upgrade"]

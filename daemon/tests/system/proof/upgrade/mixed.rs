@@ -5,8 +5,8 @@ use crate::proof::{
     mixed::{Kinds, Scene},
     net::Net,
 };
-use proto::command::RULES_VERSION;
-use support::{eventually, tollgate_binary};
+use daemon_tests_support::{eventually, tollgate_binary};
+use proto_ledger::command::RULES_VERSION;
 
 /// Returns the start of the second whole window after the rules have switched.
 fn upgrade(scene: &mut Scene<'_>) -> u64 {

@@ -10,9 +10,9 @@ use crate::proof::{
     net::Net,
     record,
 };
+use daemon_tests_support::{eventually, tollgate_binary};
 use serde_json::Value;
 use std::{collections::BTreeSet, fs, sync::atomic::Ordering::Relaxed, time::Duration};
-use support::{eventually, tollgate_binary};
 
 const MAX: u64 = 30;
 const WINDOW_MS: u64 = 10_000;
@@ -124,7 +124,7 @@ fn no_limit_is_exceeded_no_call_within_its_limit_is_denied_and_mixed_voters_agre
         let has_new_rules = || {
             let status = fleet.nodes[0].tollgate(&["cluster", "status", "--json"]);
             serde_json::from_str::<Value>(&status).unwrap()["led"]["rules_version"]
-                == proto::command::RULES_VERSION
+                == proto_ledger::command::RULES_VERSION
         };
         let mut windows = (0..5).map(|_| next_window(WINDOW_MS));
         assert!(windows.any(|_| has_new_rules()));

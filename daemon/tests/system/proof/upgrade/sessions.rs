@@ -1,15 +1,15 @@
 //! Sessions at `/mcp` through a rolling upgrade.
 
 use super::last_release;
-use rustix::process::Signal;
-use serde_json::json;
-use std::{collections::BTreeSet, thread};
-use support::{
+use daemon_tests_support::{
     calls::{config, listening, names, only},
     nodes::{Node, at, four_of},
     *,
 };
-use test_server::{Eras, Running};
+use loadtest_server::{Eras, Running};
+use rustix::process::Signal;
+use serde_json::json;
+use std::{collections::BTreeSet, thread};
 
 fn list(client: &Client) {
     assert!(names(&client.legacy("tools/list", json!({}))).contains(&"s_echo".into()));

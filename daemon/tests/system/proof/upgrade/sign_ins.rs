@@ -1,8 +1,7 @@
 //! People stay signed in while the nodes are replaced, and their old sign-ins can then be ended.
 
 use super::last_release;
-use rustix::process::Signal;
-use support::{
+use daemon_tests_support::{
     nodes::{Node, four_with},
     operator::done,
     setups::{
@@ -12,6 +11,7 @@ use support::{
     },
     *,
 };
+use rustix::process::Signal;
 
 fn is_served_everywhere(nodes: &[Node], token: &str) {
     for node in nodes {

@@ -3,9 +3,9 @@
 use super::{Allow, Diagnostics, below, condition, limit};
 use crate::{
     doc::{Any, OneOrMany, Pos, Spanned},
-    limit::{Kind, OnUnreachable, RefundOn, Scale, Scope, Window},
     policy::ir::{self, Amount, KEYS_MAX, LimitKey, SourceLocation},
 };
+use proto_ledger::limit::{Kind, OnUnreachable, RefundOn, Scale, Scope, Window};
 use schemars::JsonSchema;
 use serde::Deserialize;
 

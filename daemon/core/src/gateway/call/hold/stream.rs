@@ -3,10 +3,6 @@
 
 use super::{HeldRequest, Step, cancelled, place};
 use crate::{
-    base::{
-        clock,
-        drain::{Drain, Phase},
-    },
     gateway::{
         reply::{
             body::{Recipient, ResponseBody, event_stream, pipe},
@@ -14,8 +10,12 @@ use crate::{
         },
         request::{context::RequestContext, cut::CutWatch, state::EventSender},
     },
-    net::http_io::Response,
     servers::{sessions::Ticket, upstream::messages::event},
+};
+use daemon_base::{
+    clock,
+    drain::{Drain, Phase},
+    net::http_io::Response,
 };
 use proto::{
     held::{HeldCall, Inquiry},

@@ -1,7 +1,8 @@
 //! Keeps the messages of a client in their order on the way to the server.
 
 use super::LineFront;
-use crate::{gateway::request::sole_client::RequestReport, net::http_client::REQUEST_WRITTEN};
+use crate::gateway::request::sole_client::RequestReport;
+use daemon_base::net::http_client::REQUEST_WRITTEN;
 use std::{future::pending, sync::Arc, time::Duration};
 use tokio::{
     sync::{MutexGuard, Notify},

@@ -2,10 +2,10 @@
 
 use super::LineFront;
 use crate::{
-    base::logs::tell_user,
     gateway::request::sole_client::RequestReport,
     servers::upstream::{ErrorKind, http::credentials},
 };
+use daemon_base::logs::tell_user;
 use http::StatusCode;
 use proto::scan::{Kind, Object, loose};
 

@@ -6,16 +6,15 @@
 
 use super::stored::{self, PREFIX, StoredCall, deletion, node_of, prefix_of};
 use crate::{
-    base::{clock, tasks::spawn_local, view::View},
     gateway::request::{
         cut::wake_for_cuts,
         state::{SharedState, Worker},
     },
-    net::http_client::HttpClient,
     servers::{sessions::CutStanding, upstream::Upstreams},
 };
+use daemon_base::{clock, net::http_client::HttpClient, tasks::spawn_local, view::View};
 use futures_util::future::LocalBoxFuture;
-use proto::{
+use proto_ledger::{
     id::{GrantId, NodeId, ServerName},
     vault::{Query, Record},
 };

@@ -8,11 +8,6 @@ use super::{
     watch::{DetachedCall, ServerHandle},
 };
 use crate::{
-    base::{
-        clock,
-        hash::fingerprint,
-        view::{Credential, DefinedIn, Grant, HttpTarget, Identity, Person, PersonalGrant, View},
-    },
     gateway::request::{
         access::Caller,
         account,
@@ -21,12 +16,20 @@ use crate::{
     servers::upstream::{Connection, Context, client::Client},
 };
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
+use daemon_base::{
+    clock,
+    hash::fingerprint,
+    view::{Credential, DefinedIn, Grant, HttpTarget, Identity, Person, PersonalGrant, View},
+};
 use proto::{
     audit::journal::{self, SLOT_BYTES, Unfinished},
     grant::TokenHash,
     http1::Fields,
+    mcp,
+};
+use proto_ledger::{
     id::{GrantId, NodeId},
-    mcp, vault,
+    vault,
 };
 use serde::{Deserialize, Serialize};
 use std::{net::SocketAddr, rc::Rc, sync::Arc, time::Instant};
@@ -334,7 +337,7 @@ impl StoredOwner {
                 audiences: Box::default(),
                 claims_json: claims_json.clone(),
                 is_withdrawn: Arc::default(),
-                sign_in: crate::base::view::SignInTag::NONE,
+                sign_in: daemon_base::view::SignInTag::NONE,
                 standing: Default::default(),
                 challenge: Default::default(),
             },

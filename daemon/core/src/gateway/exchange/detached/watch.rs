@@ -2,11 +2,6 @@
 
 use super::LOG;
 use crate::{
-    base::{
-        clock,
-        drain::{Drain, Phase},
-        permit::Permit,
-    },
     gateway::request::{
         access::Caller,
         cut::CutWatch,
@@ -17,6 +12,11 @@ use crate::{
         sessions::{Claims, CutStanding, Registration},
         upstream::{Context, Error, client::Client, duplex::message::cancel, messages::Messages},
     },
+};
+use daemon_base::{
+    clock,
+    drain::{Drain, Phase},
+    permit::Permit,
 };
 use proto::{
     audit::Record,

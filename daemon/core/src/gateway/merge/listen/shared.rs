@@ -2,7 +2,6 @@
 
 use super::{PAUSES, RELIST_PAUSE, Starting, Subscription, back_off};
 use crate::{
-    base::{clock, heap::apart, permit::Permits, view::Binding},
     gateway::{
         call::{self, NextStep, Request},
         decide::outgoing::LISTEN,
@@ -19,6 +18,7 @@ use crate::{
     },
 };
 use bytes::Bytes;
+use daemon_base::{clock, heap::apart, permit::Permits, view::Binding};
 use http::Method;
 use proto::{
     mcp::{

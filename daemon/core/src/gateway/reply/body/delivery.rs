@@ -5,25 +5,23 @@
 //! memory at any time: at a cut, or when its client does not read while others need that memory.
 
 use super::{ResponseBody, SHORT_MAX};
-use crate::{
-    base::{
-        budget::{UNCOUNTED_BYTES, UnreadReply},
-        clock,
-        tasks::spawn_local,
-        timer::DeadlineTimer,
-    },
-    gateway::{
-        exchange::{Exchange, Receipt},
-        request::{
-            access::Caller,
-            cut::CutWatch,
-            error,
-            life::{CutCause, Ending},
-            state::{Cut, Worker},
-        },
+use crate::gateway::{
+    exchange::{Exchange, Receipt},
+    request::{
+        access::Caller,
+        cut::CutWatch,
+        error,
+        life::{CutCause, Ending},
+        state::{Cut, Worker},
     },
 };
 use bytes::Bytes;
+use daemon_base::{
+    budget::{UNCOUNTED_BYTES, UnreadReply},
+    clock,
+    tasks::spawn_local,
+    timer::DeadlineTimer,
+};
 use std::{
     cell::RefCell,
     future::poll_fn,

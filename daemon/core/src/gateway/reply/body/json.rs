@@ -3,14 +3,6 @@
 
 use super::{Recipient, ResponseBody};
 use crate::{
-    base::{
-        budget::{BudgetExceeded, HeldBytes, UNCOUNTED_BYTES},
-        clock,
-        drain::{Drain, Phase},
-        tasks::spawn_local,
-        timer::DeadlineTimer,
-        turns,
-    },
     gateway::{
         exchange::{AfterClient, Exchange},
         reply::{
@@ -25,6 +17,14 @@ use crate::{
     },
 };
 use bytes::Bytes;
+use daemon_base::{
+    budget::{BudgetExceeded, HeldBytes, UNCOUNTED_BYTES},
+    clock,
+    drain::{Drain, Phase},
+    tasks::spawn_local,
+    timer::DeadlineTimer,
+    turns,
+};
 use futures_util::{FutureExt, future::LocalBoxFuture};
 use proto::replies::{Buffering, Reader, Reading};
 use std::{

@@ -5,7 +5,6 @@
 
 use super::{Recipient, ResponseBody};
 use crate::{
-    base::budget::UNCOUNTED_BYTES,
     gateway::{
         reply::stream::KEEP_ALIVE,
         request::{
@@ -16,12 +15,12 @@ use crate::{
             stopped,
         },
     },
-    net::http_io::Response,
     servers::upstream::{
         Error,
         messages::{Messages, event, flatten},
     },
 };
+use daemon_base::{budget::UNCOUNTED_BYTES, net::http_io::Response};
 use http::StatusCode;
 use proto::{mcp, scan::loose};
 use std::{cell::Cell, rc::Rc};

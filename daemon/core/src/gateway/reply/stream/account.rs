@@ -1,13 +1,11 @@
 //! Ends an endless stream with the account that it was opened with. Its server need not end it
 //! when that account's token is revoked.
 
-use crate::{
-    base::{clock, heap::rarely, view::HttpTarget},
-    gateway::{
-        exchange::Exchange,
-        request::{access::Caller, state::SharedState},
-    },
+use crate::gateway::{
+    exchange::Exchange,
+    request::{access::Caller, state::SharedState},
 };
+use daemon_base::{clock, heap::rarely, view::HttpTarget};
 use std::time::{Duration, Instant};
 use tokio::time::timeout;
 

@@ -1,13 +1,13 @@
 //! What a new view or a shutdown means for an open stream, and the events that tell its client.
 
 use crate::{
-    base::clock,
     gateway::{
         decide::reply_rules,
         exchange::{Decision, Exchange, ExchangeKind},
     },
     servers::upstream::messages::event,
 };
+use daemon_base::clock;
 use proto::{
     mcp,
     policy::{Policy, TargetKind},

@@ -2,7 +2,6 @@
 
 use super::LOG;
 use crate::{
-    base::bounds::Bound,
     gateway::{
         exchange::{Exchange, ExchangeKind},
         request::{
@@ -13,6 +12,7 @@ use crate::{
     },
     servers::upstream::{Error, ErrorKind, messages::event},
 };
+use daemon_base::bounds::Bound;
 use proto::mcp;
 use std::time::Duration;
 use tokio::time::timeout;

@@ -1,12 +1,10 @@
 //! What can happen to a stream beside the arrival of its server's bytes.
 
 use super::KEEP_ALIVE;
-use crate::{
-    base::{
-        clock,
-        drain::{Drain, Phase},
-    },
-    gateway::{exchange::Exchange, request::state::EventSender},
+use crate::gateway::{exchange::Exchange, request::state::EventSender};
+use daemon_base::{
+    clock,
+    drain::{Drain, Phase},
 };
 use futures_util::{
     FutureExt,

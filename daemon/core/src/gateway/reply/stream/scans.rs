@@ -5,11 +5,9 @@ use super::{
     end::{DRAINED, End, UNSCANNED},
     follow_view,
 };
-use crate::{
-    base::drain::Drain,
-    gateway::{reply::scanned::PendingScan, request::life::CallState},
-};
+use crate::gateway::{reply::scanned::PendingScan, request::life::CallState};
 use bytes::Bytes;
+use daemon_base::drain::Drain;
 use proto::scan::sse::EventSplitter;
 use std::{future::poll_fn, task::Poll};
 

@@ -1,13 +1,11 @@
 //! A stream's waits for memory, and the deadline that they move.
 
 use super::end::{DRAINED, End};
-use crate::{
-    base::{budget::HeldBytes, clock, drain::Drain, heap::rarely},
-    gateway::{
-        exchange::{AfterClient, Exchange},
-        request::{error, state::EventSender},
-    },
+use crate::gateway::{
+    exchange::{AfterClient, Exchange},
+    request::{error, state::EventSender},
 };
+use daemon_base::{budget::HeldBytes, clock, drain::Drain, heap::rarely};
 use std::future::poll_fn;
 
 /// Counts bytes in the budget, and waits while others hold too much.

@@ -2,15 +2,10 @@
 //! settled.
 
 use super::Recorder;
-use crate::{
-    base::clock,
-    state::limiter::{Charged, Reservation},
-};
-use proto::{
-    audit::LimitLine,
-    limit::{Outcome, RefundOn, Scale, Settled},
-    policy::BUDGET_RULE,
-};
+use crate::state::limiter::{Charged, Reservation};
+use daemon_base::clock;
+use proto::{audit::LimitLine, policy::BUDGET_RULE};
+use proto_ledger::limit::{Outcome, RefundOn, Scale, Settled};
 use smallvec::SmallVec;
 
 impl Recorder {

@@ -1,19 +1,19 @@
 //! What is written and counted when a request ends.
 
 use super::{ConcludedTool, Recorder};
-use crate::{
+use crate::gateway::request::{
+    context::ConnectionInfo, error::LocalReply, life::Ending, state::SharedState,
+};
+use daemon_base::{
     audit::{Audit, AuditPermit},
-    base::{clock, drain::Phase, metrics::Stage, tasks::spawn},
-    gateway::request::{
-        context::ConnectionInfo, error::LocalReply, life::Ending, state::SharedState,
-    },
+    clock,
+    drain::Phase,
+    metrics::Stage,
+    tasks::spawn,
 };
 use futures_util::FutureExt;
-use proto::{
-    audit::{Record, Rejection},
-    id::GrantId,
-    limit::Outcome,
-};
+use proto::audit::{Record, Rejection};
+use proto_ledger::{id::GrantId, limit::Outcome};
 use tokio::task::JoinHandle;
 
 /// Records a request that ends before its caller is identified: this waits for nobody and delays nobody. `grant` is that of a

@@ -1,7 +1,7 @@
 //! What a request shows of its server's health, and of the bounds that it has met.
 
 use super::Recorder;
-use crate::base::{
+use daemon_base::{
     bounds::Bound,
     clock,
     metrics::{HTTP_ERROR, SILENT, THROTTLED},

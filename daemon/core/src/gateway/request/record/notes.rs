@@ -2,13 +2,13 @@
 
 use super::{super::scan_report::ScanReport, Recorder};
 use proto::{
-    approval::ApprovalId,
     audit::{RuleNotes, bounded_tool},
     mcp::{Named, events::webhook_origin},
     policy::{Code, Denial, Policy},
     replies::Findings,
     scan::Envelope,
 };
+use proto_ledger::approval::ApprovalId;
 use std::borrow::Cow;
 
 #[cold]

@@ -1,8 +1,9 @@
 //! The lists that have passed to readers, and the order of changes that says which are current.
 
 use super::{Catalog, List, Stamp, downcast};
-use crate::{base::clock, servers::catalog::reader::ReaderKey};
-use proto::id::ServerName;
+use crate::servers::catalog::reader::ReaderKey;
+use daemon_base::clock;
+use proto_ledger::id::ServerName;
 use std::sync::{
     Arc,
     atomic::Ordering::{AcqRel, Acquire, Relaxed},

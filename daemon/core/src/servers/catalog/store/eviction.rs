@@ -1,15 +1,12 @@
 //! Forgets the lists that nobody can use, and others when they take too much memory.
 
 use super::{Catalog, Slot, Slots};
-use crate::{
-    base::clock,
-    lock,
-    servers::{
-        catalog::{reader::ReaderKey, requested::ListId},
-        upstream::EndedConnection,
-    },
+use crate::servers::{
+    catalog::{reader::ReaderKey, requested::ListId},
+    upstream::EndedConnection,
 };
-use proto::id::ServerName;
+use daemon_base::{clock, lock};
+use proto_ledger::id::ServerName;
 use std::{
     cmp::Reverse,
     collections::HashSet,

@@ -1,11 +1,9 @@
 //! The lists that the gateway requests. All who need the same one wait for the same reply.
 
 use super::{Catalog, List, Slot, downcast};
-use crate::{
-    base::{clock, tasks::spawn_local, view::Server},
-    servers::catalog::requested::{AsListId, ListId, ListVersion, ReuseTerms},
-};
-use proto::id::ServerName;
+use crate::servers::catalog::requested::{AsListId, ListId, ListVersion, ReuseTerms};
+use daemon_base::{clock, tasks::spawn_local, view::Server};
+use proto_ledger::id::ServerName;
 use std::{hash::Hash, sync::Arc, time::Duration};
 use tokio::{sync::watch, time::Instant};
 

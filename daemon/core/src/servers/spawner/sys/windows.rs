@@ -2,7 +2,7 @@
 //! Windows, for their own user, so users and limits do not apply.
 
 use super::{Pipes, StartRequest};
-use crate::base::sys::{
+use daemon_base::sys::{
     guarded_child::{EndSignal, GuardedChild},
     programs,
 };

@@ -5,16 +5,13 @@ use super::{
     replies::{INBOX_MAX, Replies, Response, read_ahead},
     responder::Responder,
 };
-use crate::{
-    base::{clock, tasks::spawn_local},
-    lock,
-    servers::upstream::{
-        Call, Context, Error,
-        client::{Client, throttling_advice},
-        duplex::{CANCEL_GRACE, message::cancel},
-    },
+use crate::servers::upstream::{
+    Call, Context, Error,
+    client::{Client, throttling_advice},
+    duplex::{CANCEL_GRACE, message::cancel},
 };
 use bytes::Bytes;
+use daemon_base::{clock, lock, tasks::spawn_local};
 use futures_util::{FutureExt, StreamExt, TryFutureExt, stream};
 use http::StatusCode;
 use proto::{

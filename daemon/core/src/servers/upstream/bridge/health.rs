@@ -1,11 +1,8 @@
 //! Ends a connection that its server no longer serves. No client could cure that by beginning anew: it would get the same one.
 
 use super::Bridge;
-use crate::{
-    base::clock,
-    lock,
-    servers::upstream::{Context, Error, ErrorKind, client::is_busy},
-};
+use crate::servers::upstream::{Context, Error, ErrorKind, client::is_busy};
+use daemon_base::{clock, lock};
 use http::StatusCode;
 use proto::{mcp::Era, scan::Kind};
 use std::{

@@ -4,11 +4,9 @@ use super::{
     Bridge, CHANGES_MAX, HANDED_OVER, RESOURCE_UPDATED, Requester, replies::Replies,
     responder::Responder,
 };
-use crate::{
-    base::{clock, heap::apart},
-    servers::upstream::{Context, Error, duplex::message::cancel, pages::may_be_own_id},
-};
+use crate::servers::upstream::{Context, Error, duplex::message::cancel, pages::may_be_own_id};
 use bytes::Bytes;
+use daemon_base::{clock, heap::apart};
 use futures_util::FutureExt;
 use http::StatusCode;
 use proto::{

@@ -28,8 +28,8 @@ use super::{
     client::{Client, Greeted},
     list_changes::ListChanges,
 };
-use crate::{base::tasks::spawn_local, lock};
 use bytes::Bytes;
+use daemon_base::{lock, tasks::spawn_local};
 use proto::{
     mcp::{
         self, Capabilities, Description, Era,
@@ -120,7 +120,7 @@ impl Bridge {
         context: &Context,
     ) -> Arc<Self> {
         let bridge = Arc::new(Self {
-            number: u64::from_le_bytes(crate::base::clock::random()),
+            number: u64::from_le_bytes(daemon_base::clock::random()),
             client: greeted.client,
             announces_changes: watches::announces_changes(&greeted.description),
             description: shared_copy(greeted.description),

@@ -1,14 +1,12 @@
 //! Sends one request of the bridge, and reads the messages of its reply, over as many streams as the server wants.
 
 use super::Bridge;
-use crate::{
-    base::budget::UNCOUNTED_BYTES,
-    servers::upstream::{
-        Call, Context, Error, ErrorKind, Reply,
-        client::may_be_mismatch,
-        messages::{self, Messages},
-    },
+use crate::servers::upstream::{
+    Call, Context, Error, ErrorKind, Reply,
+    client::may_be_mismatch,
+    messages::{self, Messages},
 };
+use daemon_base::budget::UNCOUNTED_BYTES;
 use futures_util::{Stream, StreamExt};
 use http::StatusCode;
 use proto::{

@@ -1,10 +1,8 @@
 //! The reply to one request of a client: JSON if the response comes first and soon, otherwise an event stream.
 
-use crate::{
-    base::clock,
-    servers::upstream::{Body, Call, Context, Error, Reply, duplex, messages::event},
-};
+use crate::servers::upstream::{Body, Call, Context, Error, Reply, duplex, messages::event};
 use bytes::Bytes;
+use daemon_base::clock;
 use http::StatusCode;
 use proto::{http1::FieldName, mcp::bridge, scan::Object};
 use std::time::Duration;
@@ -26,7 +24,7 @@ pub struct Responder {
     head: Option<(oneshot::Sender<Result<Reply, Error>>, Body)>,
     events: mpsc::Sender<Result<Bytes, Error>>,
     stream_at: Instant,
-    share: Option<crate::base::budget::ByteShare>,
+    share: Option<daemon_base::budget::ByteShare>,
 }
 
 impl Responder {

@@ -6,14 +6,12 @@
 //! HTTP+SSE costs nothing, and is read from the start.
 
 use super::Bridge;
-use crate::{
-    base::{clock, heap::apart, tasks::spawn_local},
-    servers::upstream::{
-        Context, Error, Reply,
-        client::may_be_mismatch,
-        messages::{self, Messages, is_media},
-    },
+use crate::servers::upstream::{
+    Context, Error, Reply,
+    client::may_be_mismatch,
+    messages::{self, Messages, is_media},
 };
+use daemon_base::{clock, heap::apart, tasks::spawn_local};
 use http::StatusCode;
 use proto::{
     mcp::{

@@ -8,13 +8,11 @@
 //! speak. So each era has its [`EraWatches`], and a list counts only while both would be heard.
 
 use super::{Bridge, StreamState};
-use crate::{
-    base::{clock, heap::apart, tasks::spawn_local, view::Server},
-    servers::upstream::{
-        Context, Profile,
-        client::{Client, Greeted},
-    },
+use crate::servers::upstream::{
+    Context, Profile,
+    client::{Client, Greeted},
 };
+use daemon_base::{clock, heap::apart, tasks::spawn_local, view::Server};
 use dashmap::DashMap;
 use foldhash::fast::RandomState;
 use proto::{

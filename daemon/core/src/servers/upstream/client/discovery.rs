@@ -2,10 +2,8 @@
 //! `server/discover` first. Legacy commands decline that request, ignore it, or exit, and all of them are served too.
 
 use super::{Client, DISCOVER_WAIT, Greeted};
-use crate::{
-    base::view::Server,
-    servers::upstream::{Connection, Context, Error, ErrorKind, Profile, stdio},
-};
+use crate::servers::upstream::{Connection, Context, Error, ErrorKind, Profile, stdio};
+use daemon_base::view::Server;
 use futures_util::future::Either;
 use proto::mcp::{Capabilities, LEGACY, MODERN};
 use std::{cell::Cell, future::pending};

@@ -4,7 +4,7 @@
 //! which comes with the reply to `initialize`, so a task of its own waits for that reply.
 
 use super::{Client, Context, Declined, Error, ErrorKind, Greeted, NOTICE_WAIT};
-use crate::base::tasks::spawn_local;
+use daemon_base::tasks::spawn_local;
 use proto::mcp::{Capabilities, Era};
 use tokio::{
     sync::{Semaphore, oneshot},

@@ -4,11 +4,9 @@ use super::{
     CallLife, CallResult, Outgoing, Rejected, Router, Undelivered, gone,
     message::{self, RequestKey},
 };
-use crate::{
-    base::{bounds::Bounds, clock},
-    servers::upstream::{Body, Call, Error, ErrorKind, Reply, pages::may_be_own_id},
-};
+use crate::servers::upstream::{Body, Call, Error, ErrorKind, Reply, pages::may_be_own_id};
 use bytes::Bytes;
+use daemon_base::{bounds::Bounds, clock};
 use http::StatusCode;
 use proto::scan;
 use std::{sync::Arc, time::Duration};

@@ -7,11 +7,9 @@
 //! ```
 
 use super::{KEEP_ALIVE, STALL, STREAM_BYTES, lock, memory::SessionMemory};
-use crate::{
-    base::clock,
-    servers::upstream::{Body, Error, ErrorKind, Reply, messages::event},
-};
+use crate::servers::upstream::{Body, Error, ErrorKind, Reply, messages::event};
 use bytes::Bytes;
+use daemon_base::clock;
 use proto::http1::FieldName;
 use std::{
     collections::VecDeque,

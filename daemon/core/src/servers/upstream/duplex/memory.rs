@@ -1,10 +1,10 @@
 //! The memory for what a server sends and has not read yet, as a part of what its session's grant may hold.
 
-use crate::base::{
+use bytes::Bytes;
+use daemon_base::{
     bounds::Bounds,
     budget::{ByteShare, UNCOUNTED_BYTES},
 };
-use bytes::Bytes;
 use std::{
     sync::{Arc, OnceLock},
     time::Instant,

@@ -1,8 +1,8 @@
 //! What a line from a child is, and ids and tokens that can be compared whatever their spelling.
 
 use super::Router;
-use crate::base::clock;
 use bytes::Bytes;
+use daemon_base::clock;
 use proto::{
     mcp::bridge::META_SUBSCRIPTION,
     scan::{self, Kind, Refusal, Sender, repair, splice},

@@ -29,7 +29,7 @@ pub use outgoing::Outgoing;
 pub use pending::{CallLife, CallResult, Rejected, gone, json};
 pub use router::Router;
 
-use crate::lock;
+use daemon_base::lock;
 use std::{sync::atomic::AtomicU64, time::Duration};
 
 /// Comments on an idle event stream, so that no balancer takes it for dead.

@@ -1,8 +1,8 @@
 //! A message on its way to a server.
 
 use super::memory::SessionMemory;
-use crate::lock;
 use bytes::Bytes;
+use daemon_base::lock;
 use std::sync::{
     Arc, Mutex,
     atomic::{AtomicU8, Ordering},

@@ -10,11 +10,9 @@ use super::{
     pending::{CallLife, CallResult, PendingCall, PendingReply, Rejected, gone, whole},
     state::State,
 };
-use crate::{
-    base::clock,
-    servers::upstream::{Error, ErrorKind, ExpectedReply, ListChanges, Reply},
-};
+use crate::servers::upstream::{Error, ErrorKind, ExpectedReply, ListChanges, Reply};
 use bytes::Bytes;
+use daemon_base::clock;
 use proto::scan;
 use std::{
     sync::{

@@ -3,10 +3,10 @@
 use super::{Sending, credentials::warn};
 use crate::{
     auth::credentials::{Challenge, Credentials, Problem, Rejection},
-    base::view::HttpTarget,
     servers::upstream::{Body, Error, ErrorKind, Reply},
 };
 use bytes::Bytes;
+use daemon_base::view::HttpTarget;
 use http::{StatusCode, Uri};
 use proto::{
     http1::{FieldName, Fields},

@@ -6,8 +6,9 @@
 //! The address at which the session began is written as the first cookie, and taken off before a
 //! request is sent. A node that knows nothing of addresses sends it along, which does no harm.
 
-use crate::base::view::HttpTarget;
-use proto::{http1::Fields, location::LOCATION_BYTES_MAX};
+use daemon_base::view::HttpTarget;
+use proto::http1::Fields;
+use proto_ledger::location::LOCATION_BYTES_MAX;
 use std::{
     net::SocketAddr,
     sync::Arc,
@@ -124,7 +125,7 @@ fn is_removal(attributes: &[(&str, &str)]) -> bool {
     if let Some(seconds) = value("max-age").and_then(|age| age.parse::<i64>().ok()) {
         return seconds <= 0;
     }
-    let now = UNIX_EPOCH + Duration::from_millis(crate::base::clock::now().unix_ms);
+    let now = UNIX_EPOCH + Duration::from_millis(daemon_base::clock::now().unix_ms);
     value("expires").is_some_and(|date| {
         httpdate::parse_http_date(&date.replace('-', " ")).is_ok_and(|date| date < now)
     })

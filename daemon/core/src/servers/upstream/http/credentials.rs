@@ -1,12 +1,9 @@
 //! What a server wants that rejects the gateway's credentials, and what its operator can do.
 
-use crate::{
-    base::{
-        clock,
-        view::{HttpTarget, OAuthMode, Server, Transport},
-    },
-    lock,
-    servers::upstream::{Error, ErrorKind},
+use crate::servers::upstream::{Error, ErrorKind};
+use daemon_base::{
+    clock, lock,
+    view::{HttpTarget, OAuthMode, Server, Transport},
 };
 use http::{StatusCode, header::AUTHORIZATION};
 use proto::http1::{FieldName, Fields};

@@ -5,10 +5,7 @@
 //! nor stays with a replica that answers probes and refuses calls.
 
 use super::{Sending, probe::Probe, replicas::SECOND_CHANCE};
-use crate::{
-    base::{clock, view::Address},
-    lock,
-};
+use daemon_base::{clock, lock, view::Address};
 use foldhash::fast::FixedState;
 use proto::http1::FieldName;
 use std::{

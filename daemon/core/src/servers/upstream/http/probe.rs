@@ -5,15 +5,13 @@
 //! for every request that names none. A rejection is as good an answer as a result.
 
 use super::{Attempt, Sending, replicas};
-use crate::{
-    base::{
-        bounds::Bounds,
-        clock,
-        view::{AddressFault, HttpTarget},
-    },
-    net::http_client::{Destinations, HttpClient, HttpError, HttpErrorKind},
-};
 use bytes::Bytes;
+use daemon_base::{
+    bounds::Bounds,
+    clock,
+    net::http_client::{Destinations, HttpClient, HttpError, HttpErrorKind},
+    view::{AddressFault, HttpTarget},
+};
 use futures_util::FutureExt as _;
 use http::Method;
 use proto::http1::{FieldName, RequestHead};

@@ -6,7 +6,7 @@
 //! servers behind a load balancer do. If such a redirect or a 308 comes before the first successful
 //! request, later requests go straight to the new path.
 
-use crate::base::view::HttpTarget;
+use daemon_base::view::HttpTarget;
 use http::{Method, StatusCode, Uri};
 // `url` needs a back end, and the workspace chooses the one without tables.
 use idna_adapter as _;
@@ -64,7 +64,7 @@ pub(super) fn hop(
         None => Err(format!(
             "the server answered {status}: if it is at {}://{:.200}, make that its `url`",
             to.scheme(),
-            crate::base::view::without_secrets(&to[Position::BeforeHost..Position::AfterPath])
+            daemon_base::view::without_secrets(&to[Position::BeforeHost..Position::AfterPath])
         )),
     }
 }

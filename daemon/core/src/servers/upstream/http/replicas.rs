@@ -10,16 +10,14 @@
 //! any other address is lost.
 
 use super::{Attempt, Sending, is_safe_to_repeat, probe::Probe};
-use crate::{
-    base::{
-        clock,
-        tasks::{spawn, spawn_local},
-        view::{Address, AddressFault, AddressPin, Addresses, HttpTarget},
-    },
+use daemon_base::{
+    clock,
     net::{
         fetch::retry_after,
         http_client::{Destinations, HttpError, HttpErrorKind, PooledConnection, look_up},
     },
+    tasks::{spawn, spawn_local},
+    view::{Address, AddressFault, AddressPin, Addresses, HttpTarget},
 };
 use futures_util::{StreamExt as _, stream::FuturesUnordered};
 use http::StatusCode;

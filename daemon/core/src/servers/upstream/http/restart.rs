@@ -1,11 +1,12 @@
 //! Waits for a server that cannot be reached, and so has certainly received nothing.
 
 use super::{Attempt, Sending};
-use crate::{
-    base::{clock, logs::tell_user},
+use bytes::Bytes;
+use daemon_base::{
+    clock,
+    logs::tell_user,
     net::http_client::{HttpError, HttpErrorKind},
 };
-use bytes::Bytes;
 use http::Method;
 use proto::http1::FieldName;
 use std::{sync::atomic::Ordering::Relaxed, time::Duration};

@@ -5,17 +5,15 @@
 //! [`AttachedCommand::read`] lets each pass the whole gateway before it delivers the next.
 
 use super::{Process, pipes::one_line};
-use crate::{
-    base::{bounds::Bounds, clock, logs::tell_user, tasks::spawn},
-    servers::upstream::{
-        Connection,
-        duplex::{
-            Channel, Outgoing, Router,
-            message::{self, Message, RequestKey},
-        },
+use crate::servers::upstream::{
+    Connection,
+    duplex::{
+        Channel, Outgoing, Router,
+        message::{self, Message, RequestKey},
     },
 };
 use bytes::Bytes;
+use daemon_base::{bounds::Bounds, clock, logs::tell_user, tasks::spawn};
 use memchr::memmem;
 use proto::scan::{IdSearch, lines::LineSplitter};
 use std::sync::Arc;

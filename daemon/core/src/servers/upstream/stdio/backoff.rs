@@ -69,7 +69,7 @@ impl Backoff {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::base::clock;
+    use daemon_base::clock;
 
     const MS: Duration = Duration::from_millis(1);
 

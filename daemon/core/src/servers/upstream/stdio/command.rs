@@ -1,13 +1,11 @@
 //! What a command is started with.
 
-use crate::{
-    base::view::{RunAs, StdioTarget},
-    servers::{
-        spawner::{Pipes, ProcessGroup, Spawner, StartRequest},
-        upstream::{Error, ErrorKind},
-    },
+use crate::servers::{
+    spawner::{Pipes, ProcessGroup, Spawner, StartRequest},
+    upstream::{Error, ErrorKind},
 };
-use proto::id::ServerName;
+use daemon_base::view::{RunAs, StdioTarget};
+use proto_ledger::id::ServerName;
 use std::{env, io, path::PathBuf, time::Duration};
 use tokio::time::timeout;
 
@@ -65,7 +63,7 @@ fn homes() -> PathBuf {
     match env::var_os("CACHE_DIRECTORY") {
         Some(cache) => PathBuf::from(cache).join("commands"),
         None => {
-            let uid = platform::sys::own_user().unwrap_or_default();
+            let uid = cluster_platform::sys::own_user().unwrap_or_default();
             env::temp_dir().join(format!("tollgate-commands-{uid}"))
         }
     }

@@ -20,22 +20,19 @@ pub use backoff::FIRST as FIRST_PAUSE;
 pub use process::Process;
 pub use startup_output::StartupOutput;
 
-use crate::{
-    base::{
-        bounds::{Bound, Bounds},
-        clock,
-        metrics::Metrics,
-        permit::{Permit, Permits},
-        view::StdioTarget,
-    },
-    lock,
-    servers::{
-        spawner::Spawner,
-        upstream::{Error, ErrorKind, duplex::Undelivered},
-    },
+use crate::servers::{
+    spawner::Spawner,
+    upstream::{Error, ErrorKind, duplex::Undelivered},
 };
 use backoff::{Backoff, Run};
-use proto::id::ServerName;
+use daemon_base::{
+    bounds::{Bound, Bounds},
+    clock, lock,
+    metrics::Metrics,
+    permit::{Permit, Permits},
+    view::StdioTarget,
+};
+use proto_ledger::id::ServerName;
 use std::{
     collections::HashMap,
     sync::{Arc, Mutex, atomic::AtomicU64},

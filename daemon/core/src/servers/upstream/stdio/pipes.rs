@@ -1,15 +1,11 @@
 //! The three pipes of a child: lines in, lines out, and its messages on stderr.
 
 use super::Counters;
-use crate::{
-    base::{clock, metrics::Metrics, turns::ReadPace},
-    servers::upstream::duplex::{Outgoing, Router, message},
-};
+use crate::servers::upstream::duplex::{Outgoing, Router, message};
 use bytes::Bytes;
-use proto::{
-    id::ServerName,
-    scan::{self, lines::LineSplitter},
-};
+use daemon_base::{clock, metrics::Metrics, turns::ReadPace};
+use proto::scan::{self, lines::LineSplitter};
+use proto_ledger::id::ServerName;
 use std::{
     cmp::Reverse,
     sync::{Arc, atomic::Ordering},

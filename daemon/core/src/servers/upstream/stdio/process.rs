@@ -5,14 +5,12 @@ use super::{
     pipes::{self, Source},
     supervise::{Phase, Supervised, supervise},
 };
-use crate::{
-    base::{bounds::Bounds, clock, tasks::spawn, view::StdioTarget},
-    servers::{
-        spawner::Spawner,
-        upstream::{Error, duplex::Channel},
-    },
+use crate::servers::{
+    spawner::Spawner,
+    upstream::{Error, duplex::Channel},
 };
 use bytes::Bytes;
+use daemon_base::{bounds::Bounds, clock, tasks::spawn, view::StdioTarget};
 use std::sync::{Arc, atomic::Ordering::Relaxed};
 use tokio::sync::watch;
 

@@ -4,13 +4,11 @@ use super::{
     END_GRACE, ProcessPermit, Run,
     pipes::{Source, WriteError},
 };
-use crate::{
-    base::clock,
-    servers::{
-        spawner::{ProcessGroup, Signal},
-        upstream::{ErrorKind, duplex::Router},
-    },
+use crate::servers::{
+    spawner::{ProcessGroup, Signal},
+    upstream::{ErrorKind, duplex::Router},
 };
+use daemon_base::clock;
 use std::{
     fmt,
     sync::{Arc, atomic::Ordering::Relaxed},

@@ -2,7 +2,7 @@
 
 use super::{background::advance, *};
 use cluster::wire::Push;
-use proto::{
+use proto_ledger::{
     command::{NodeId, RULES_VERSION},
     limit::ledger::{LimitWindow, NodeSession},
 };

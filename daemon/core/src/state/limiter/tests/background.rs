@@ -1,9 +1,9 @@
 //! Background work: returns, idle counters, pushes, sessions, and the end.
 
 use super::*;
-use crate::base::clock;
 use cluster::wire::Push;
-use proto::limit::{
+use daemon_base::clock;
+use proto_ledger::limit::{
     Scope,
     ledger::{Counters, NodeSession},
 };

@@ -1,4 +1,5 @@
-//! Measures the memory of counters: `cargo test --release -p tollgate-core --lib -- --ignored --nocapture million`
+//! Measures the memory of counters: `cargo test --release -p tollgate-daemon-core --lib --
+//! --ignored --nocapture million`
 
 use super::*;
 
@@ -16,7 +17,7 @@ fn resident() -> u64 {
 }
 
 #[test]
-#[ignore = "takes a minute; the figure is in docs/src/performance.md"]
+#[ignore = "run by .ci/long scale, in a release build"]
 fn a_million_counters_fit_into_120_mb() {
     super::threads::run(async {
         println!(

@@ -1,11 +1,11 @@
 //! The launcher: a short-lived process that prepares itself and then executes a command.
 
 use super::{REQUEST_BYTES_MAX, StartRequest, home, message, privileges};
-use crate::base::{
+use anyhow::{Context as _, bail, ensure};
+use daemon_base::{
     sys,
     view::{Rlimits, RunAs},
 };
-use anyhow::{Context as _, bail, ensure};
 use rustix::process::{Resource, Rlimit, getrlimit, getuid, setrlimit};
 use std::{
     convert::Infallible,

@@ -25,8 +25,11 @@ pub mod process;
 
 pub use rustix::process::Signal;
 
-use super::{Pipes, StartRequest, privileges};
-use crate::base::sys::standard_io::{PipeReader, PipeWriter};
+use super::{Pipes, StartRequest};
+use daemon_base::sys::{
+    privileges,
+    standard_io::{PipeReader, PipeWriter},
+};
 use std::{
     io,
     os::{
