@@ -8,22 +8,28 @@ export PATH=$PATH:/usr/sbin
 step_name=''
 step_began=0
 step_times=()
+# Lines that follow the present step in the table, such as the times of its parts.
+step_notes=()
+
+step_time() { printf '%3d:%02d  %s\n' $(($1 / 60)) $(($1 % 60)) "$2"; }
 
 # Ends the step before, and begins one of this name.
 step() {
-  local took=$((SECONDS - step_began))
-  [[ -z $step_name ]] || step_times+=("$(printf '%3d:%02d  %s' $((took / 60)) $((took % 60)) "$step_name")")
+  [[ -z $step_name ]] || step_times+=("$(step_time $((SECONDS - step_began)) "$step_name")" "${step_notes[@]}")
+  step_notes=()
   step_name=$*
   step_began=$SECONDS
   [[ -z $step_name ]] || printf '\n== %s (%ss)\n' "$step_name" "$SECONDS"
 }
 
-# Prints the minutes of each step.
+# Prints the minutes of each step. It fails if it is given the names of checks that have failed.
+# shellcheck disable=SC2120
 finish() {
   step ''
-  printf '\n== all is well\n'
+  if (($#)); then printf '\n== FAILED: %s\n' "$@"; else printf '\n== all is well\n'; fi
   printf '%s\n' "${step_times[@]}"
-  printf '%3d:%02d  in all\n' $((SECONDS / 60)) $((SECONDS % 60))
+  step_time $SECONDS 'in all'
+  (($# == 0))
 }
 
 have() { command -v "$1" >/dev/null 2>&1; }
@@ -94,15 +100,13 @@ install_tools() {
   python3 --version
 }
 
-lints() {
-  step 'cargo fmt'
+quick_lints() {
   cargo fmt --all --check
-  step 'lints of scripts'
   .ci/scripts
-  step 'actionlint and cargo deny'
   pinned actionlint 1.7.12
   deny bans licenses sources
-  step 'cargo clippy'
-  cargo clippy --workspace --all-targets -- -D warnings
-  cargo clippy --workspace "${further_tests[@]/#/--test=}" -- -D warnings
+}
+
+clippy() {
+  cargo clippy --workspace --lib --bins --tests --benches --examples "${further_tests[@]/#/--test=}" -- -D warnings
 }
