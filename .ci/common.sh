@@ -108,5 +108,6 @@ quick_lints() {
 }
 
 clippy() {
-  cargo clippy --workspace --lib --bins --tests --benches --examples "${further_tests[@]/#/--test=}" -- -D warnings
+  cargo clippy --workspace --all-targets -- -D warnings
+  cargo clippy --workspace "${further_tests[@]/#/--test=}" -- -D warnings
 }

@@ -224,7 +224,7 @@ pub enum Operate {
     Reset {
         key: CounterKey,
     },
-    /// See [`proto::command::Command::SetClock`].
+    /// See [`proto_ledger::command::Command::SetClock`].
     AcceptClock,
     /// Changes a resource of the control plane.
     Control(control::Change),
@@ -261,7 +261,7 @@ pub enum Operate {
     Rules {
         version: u32,
     },
-    /// See [`proto::command::Command::OpenWindows`].
+    /// See [`proto_ledger::command::Command::OpenWindows`].
     OpenWindows {
         limits: Option<Vec<Identity>>,
     },
@@ -271,7 +271,7 @@ pub enum Operate {
     ForgetNodes {
         nodes: Vec<NodeId>,
     },
-    /// See [`proto::command::Member::CancelRemoval`].
+    /// See [`proto_ledger::command::Member::CancelRemoval`].
     CancelRemoval {
         nodes: Vec<NodeId>,
     },

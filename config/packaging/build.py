@@ -94,7 +94,7 @@ def binaries(target: Target, profile: str, release: Release, guide: Path | None 
 
 def check_guided(program: Path, guide: Path) -> None:
     """The compiler says nothing when a profile knows none of the gateway's functions."""
-    built, profiled = (set(re.findall(rb"_ZN10data_plane7gateway\w+?17h[0-9a-f]{16}E", path.read_bytes())) for path in (program, guide))
+    built, profiled = (set(re.findall(rb"_ZN11daemon_core7gateway\w+?17h[0-9a-f]{16}E", path.read_bytes())) for path in (program, guide))
     if not built & profiled:
         raise Failure("the profile does not fit this build, which is therefore not profile-guided: --no-pgo makes a plain one")
 

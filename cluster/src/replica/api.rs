@@ -35,7 +35,7 @@ pub struct ReplicaSettings {
     /// Most requests that wait at once. Further ones get [`Response::Unknown`].
     pub requests_max: usize,
     pub ledger: proto_ledger::limit::ledger::Bounds,
-    /// The highest rules version that this node knows: [`proto::command::RULES_VERSION`], except in tests of upgrades.
+    /// The highest rules version that this node knows: [`proto_ledger::command::RULES_VERSION`], except in tests of upgrades.
     pub rules_max: u32,
     pub seed: u64,
     /// Faults planted by the simulation.

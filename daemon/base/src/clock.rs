@@ -1,6 +1,6 @@
 //! The gateway's time, in the forms that it needs, and its random numbers.
 
-pub use cluster_platform::clock::*;
+pub use cluster_platform::clock::{instant, since, system_time, tokio_instant};
 
 use crate::sys;
 use cluster_platform::simulated;

@@ -28,25 +28,13 @@ pub mod policy_form;
 mod print;
 pub mod raw;
 mod resolve;
-pub mod yaml_edit;
-
-/// The configuration that commands read unless another is named.
-pub const DEFAULT_CONFIG: &str = "tollgate.yaml";
-
-/// One error with every problem and its place.
-pub fn unusable(problems: Vec<FileProblem>) -> anyhow::Error {
-    let lines: Vec<String> = problems.iter().map(ToString::to_string).collect();
-    anyhow::anyhow!("the configuration cannot be used\n{}", lines.join("\n"))
-}
-
 #[cfg(test)]
 mod tests;
 pub mod units;
 pub mod watch;
+pub mod yaml_edit;
 
-pub use daemon_base::view::{is_name, without_secrets};
-pub use print::print_config;
-pub use print::yaml;
+pub use print::{print_config, yaml};
 pub(crate) use resolve::is_harmless;
 pub use resolve::{
     AccessSet, Bound, Entry, GrantDocument, PATTERN_BYTES_MAX, Rejected, Resources, SharedBindings,
@@ -70,6 +58,9 @@ use std::{
     sync::Arc,
 };
 use watch::Seen;
+
+/// The configuration that commands read unless another is named.
+pub const DEFAULT_CONFIG: &str = "tollgate.yaml";
 
 /// A configuration without errors.
 pub struct Loaded {
@@ -176,6 +167,12 @@ impl fmt::Display for FileProblem {
             "{file}:{at}: {severity}: {message}"
         )))
     }
+}
+
+/// One error with every problem and its place.
+pub fn unusable(problems: Vec<FileProblem>) -> anyhow::Error {
+    let lines: Vec<String> = problems.iter().map(ToString::to_string).collect();
+    anyhow::anyhow!("the configuration cannot be used\n{}", lines.join("\n"))
 }
 
 /// What a configuration may refer to beside files.

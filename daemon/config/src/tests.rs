@@ -335,7 +335,7 @@ fn problems_of_grants_and_policies_are_reported_with_their_places() {
             "grants: [{id: a, token_sha256: 'tg_plain', label: \"a\\nb\"}]\n",
             &[
                 "1:32 expected `sha256:` and 64 hexadecimal digits",
-                "1:51 `label` has at most 128 bytes",
+                "1:51 a label has at most 128 bytes",
             ],
         ),
         (

@@ -1,5 +1,5 @@
-//! The dashboard: pages that the gateway renders, above the typed calls of `daemon_api` and through
-//! nothing else. So the same pages serve a gateway, and a laptop that has none.
+//! The dashboard: pages that the gateway renders, from the typed calls of `daemon_api`. It reaches
+//! the gateway in no other way, so the same pages serve a gateway, and a laptop that has none.
 //!
 //! ```text
 //! request ─► guard ─► router ─► a screen ─► Page ─► layout ─► HTML

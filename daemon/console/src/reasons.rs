@@ -1,6 +1,6 @@
 //! Why a request was denied, as a sentence made from its code and the JSON Pointer of its rule.
 
-use super::ui::words::capital;
+use daemon_base::terminal::capital;
 use proto::policy::{BASELINE_RULE, BUDGET_RULE, POSTURE_RULE};
 
 /// The list that a rule is in.

@@ -4,7 +4,7 @@ use super::{
     Failure, Reply, Visit,
     ui::{self, Tone, list::Listing, words},
 };
-use daemon_config::is_name;
+use daemon_base::{terminal::capital, view::is_name};
 use maud::{Markup, html};
 use proto::admin::{
     control::{Delete, Resource, Search, SearchPage, Show, Written, kind_word},
@@ -87,7 +87,7 @@ pub(super) fn remarks(written: &Written) -> Option<String> {
             .then(|| format!("Not confirmed by: {}.", ui::names(&nodes.unheard)));
         unheard
             .into_iter()
-            .chain(nodes.remarks.iter().map(|remark| words::capital(remark)))
+            .chain(nodes.remarks.iter().map(|remark| capital(remark)))
     });
     let all: Vec<_> = written
         .remarks
@@ -103,7 +103,10 @@ pub(super) fn remarks(written: &Written) -> Option<String> {
 /// A message about a document that a form has made: the reader has not seen its lines and columns.
 pub(super) fn without_places(message: &str) -> String {
     let lines = problem_lines(message).map(without_place);
-    lines.map(words::capital).collect::<Vec<_>>().join("\n")
+    lines
+        .map(daemon_base::terminal::capital)
+        .collect::<Vec<_>>()
+        .join("\n")
 }
 
 pub(super) fn checked_name(name: &str) -> Result<&str, &'static str> {

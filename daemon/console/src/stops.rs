@@ -15,6 +15,7 @@ use axum::{
     routing::{get, post},
 };
 use daemon_api::stops::check_stop;
+use daemon_base::terminal::capital;
 use daemon_config::units::HumanDuration;
 use http::StatusCode;
 use maud::{Markup, html};
@@ -298,12 +299,7 @@ fn report(visit: &Visit, back: &str, done: &str, confirmed: &Confirmed) -> Reply
             ui::names(&confirmed.unheard)
         ));
     }
-    sentences.extend(
-        confirmed
-            .remarks
-            .iter()
-            .map(|remark| words::capital(remark)),
-    );
+    sentences.extend(confirmed.remarks.iter().map(|remark| capital(remark)));
     let tone = if sentences.len() == 1 {
         Tone::Good
     } else {

@@ -15,6 +15,7 @@ use daemon_api::csv;
 use daemon_base::{
     audit::totals::{Day, period},
     clock,
+    terminal::capital,
 };
 use http::header;
 use maud::{Markup, html};
@@ -238,11 +239,7 @@ fn rows(visit: &Visit, totals: &Totals) -> Markup {
     if totals.rows.is_empty() {
         return ui::nothing("No tool was called in these days.");
     }
-    let headings: Vec<_> = totals
-        .by
-        .iter()
-        .map(|group| words::capital(group))
-        .collect();
+    let headings: Vec<_> = totals.by.iter().map(|group| capital(group)).collect();
     let figures = [
         ("Calls", "num"),
         ("Denied", "num wide"),

@@ -164,7 +164,7 @@ fn document(kind: Kind, file_name: &str, path: &Path) -> anyhow::Result<Document
         bail!("{a_kind} is a file NAME.yaml, NAME.yml or NAME.json: rename it, or move it away");
     };
     ensure!(
-        daemon_config::is_name(name),
+        daemon_base::view::is_name(name),
         "the name of {a_kind} is 1 to 64 of A-Z a-z 0-9 _ . -: rename the file"
     );
     Ok(Document {

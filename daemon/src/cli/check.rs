@@ -13,7 +13,8 @@ mod scanners;
 mod secrets;
 mod trial;
 
-use self::{cluster::ClusterResources, findings::Findings};
+use self::cluster::ClusterResources;
+use self::findings::Findings;
 use super::{
     schema::{self, SchemaFile},
     status::Gateway,

@@ -6,14 +6,13 @@ pub(super) mod people;
 mod sheet;
 
 use anyhow::{anyhow, ensure};
-use daemon_base::{clock, hash::mint_token};
+use daemon_base::{clock, hash::mint_token, view::is_name};
 use daemon_config::{
     documents::{
         StoredGrant,
         change::{GrantChange, typed_end},
         unplaced,
     },
-    is_name,
     units::HumanDuration,
 };
 use proto::{

@@ -5,8 +5,8 @@ use anyhow::{Context as _, ensure};
 use daemon_base::{
     hash::{hash_token, mint_token},
     net::tls,
+    view::is_name,
 };
-use daemon_config::is_name;
 use proto::admin::people::{GetMe, GetRoles};
 use serde_json::json;
 use std::{path::PathBuf, process::ExitCode};

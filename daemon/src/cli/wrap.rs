@@ -274,7 +274,7 @@ fn server_identity(args: &WrapArgs) -> (String, String) {
     let label = args
         .upstream
         .as_deref()
-        .map_or(command, daemon_config::without_secrets);
+        .map_or(command, daemon_base::view::without_secrets);
     (
         format!(
             "{all:?}{}",

@@ -151,6 +151,10 @@ fn the_names_of_a_crate_follow_from_its_folder() {
         let package = format!("tollgate-{}", folder.replace('/', "-"));
         assert_eq!(names, [package, folder.replace('/', "_")]);
     }
+    // The packaging recognises a profile by the mangled names of the gateway's functions.
+    let core = "daemon/core".replace('/', "_");
+    let symbol = format!("_ZN{}{core}7gateway", core.len());
+    assert!(read("config/packaging/build.py").contains(&symbol));
 }
 
 #[test]

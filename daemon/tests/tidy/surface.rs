@@ -158,7 +158,7 @@ fn variables() -> Items {
     };
     // The crate `jiff` reads this variable for the program.
     let mut items = Items::from(["env TZ".to_owned()]);
-    for code in product_code(&[&DAEMON[..], &["loadtest/src"]].concat()) {
+    for code in product_code(&[&DAEMON[..], &["proto/src", "loadtest/src"]].concat()) {
         for line in code.lines() {
             if reads.iter().any(|read| line.contains(read)) {
                 let names = line.split('"').skip(1).step_by(2).filter(is_name);

@@ -2,7 +2,7 @@
 //! servers (docs/src/budgets.md).
 //!
 //! A person has one counter in a grant. The ledger has one `max` for all counters of a limit, so an
-//! exception charges that counter under [a variant](crate::limit::Identity::variant) of the limit.
+//! exception charges that counter under [a variant](proto_ledger::limit::Identity::variant) of the limit.
 
 use super::{
     decision::{Charges, Code, Denial},

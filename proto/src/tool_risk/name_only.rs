@@ -57,7 +57,7 @@ mod tests {
             ("search", "text", false),
             ("write_file", "path", true),
             ("update_page", "id", true),
-            ("git_log", "repo_path", false),
+            ("git_log", "repo_path", true),
             ("storage", "intent", true),
             ("exchange_currency", "to", true),
             ("get_events", "action", true),

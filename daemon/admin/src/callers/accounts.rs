@@ -12,9 +12,9 @@ use daemon_base::{
     clock,
     hash::fingerprint,
     sign_in::{Departure, SignInError},
-    view::{AdminPerson, Issuer, StopSubject, StopTarget, View},
+    view::{AdminPerson, Identity, Issuer, StopSubject, StopTarget, View},
 };
-use daemon_core::auth::identity::{DashboardSession, Identity, Sighting, SignIn, person_key};
+use daemon_core::auth::identity::{DashboardSession, Sighting, SignIn, person_key};
 use http::StatusCode;
 use proto::{
     admin::people::AdminRole,

@@ -20,9 +20,8 @@ use daemon_api::{
 use daemon_base::{
     clock,
     tasks::spawn_local,
-    view::{Stop, StopTarget},
+    view::{Stop, StopTarget, is_name},
 };
-use daemon_config::is_name;
 use daemon_core::{auth::identity::person_key, servers::catalog::shown_name};
 use futures_util::future::OptionFuture;
 use http::StatusCode;

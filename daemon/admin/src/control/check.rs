@@ -237,7 +237,7 @@ fn check_document(
         let why = "stops are changed by `tollgate stop` and `tollgate resume`";
         return Err(Objection::Unreadable(why.to_owned()));
     }
-    if !daemon_config::is_name(name) {
+    if !daemon_base::view::is_name(name) {
         let message = format!("`{name}`: the name of {a_kind} is 1 to 64 of A-Z a-z 0-9 _ . -");
         return Err(Objection::Unreadable(message));
     }

@@ -6,12 +6,11 @@ use crate::{AdminState, nodes::show};
 use daemon_api::{caller::Caller, error::AdminError};
 use daemon_base::{
     clock,
-    view::{DefinedIn, Grant, Server, View},
+    view::{DefinedIn, Grant, Server, View, without_secrets},
 };
 use daemon_config::{
     documents::{self, StoredGrant},
     keys::ConfigKey,
-    without_secrets,
 };
 use http::StatusCode;
 use proto::{

@@ -10,6 +10,7 @@ use daemon_base::{
     seal::secret::{SecretKeys, sealed_values},
     view::{NO_VAULT_KEY, View},
 };
+use daemon_config::documents::respelled;
 use http::StatusCode;
 use proto::admin::{
     connections::{VaultCounts, VaultPage},
@@ -17,7 +18,6 @@ use proto::admin::{
     editor::SealedSecret,
 };
 use proto_ledger::control::Kind;
-use serde_json::Value;
 
 const SECRET_BYTES_MAX: usize = 16 << 10;
 
@@ -82,8 +82,8 @@ pub(crate) async fn survey(
     let keys = SecretKeys::new(&view.auth.vault_keys, &state.data_dir);
     let stored = state.cluster.control().borrow().clone();
     for server in stored.iter(Kind::Server) {
-        let document: Value =
-            serde_json::from_slice(server.body.as_deref().unwrap_or_default()).unwrap_or_default();
+        let body = server.body.as_deref().unwrap_or_default();
+        let document = respelled(Kind::Server, body).unwrap_or_default();
         let before = page.resealed;
         let mut text = document.to_string();
         for value in sealed_values(&document) {

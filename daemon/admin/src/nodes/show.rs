@@ -8,9 +8,8 @@ use crate::{AdminState, documents::warnings::warnings};
 use daemon_api::caller::Caller;
 use daemon_base::{
     clock,
-    view::{DefinedIn, Grant, Server, Transport, View},
+    view::{DefinedIn, Grant, Server, Transport, View, without_secrets},
 };
-use daemon_config::without_secrets;
 use proto::{
     admin::{
         self, Limits, NodeStatus, Status,

@@ -225,7 +225,7 @@ pub(crate) async fn disconnect(
 ) -> Result<Disconnected, AdminError> {
     const ACTION: &str = "server.disconnect";
     let (view, server) = (view(state)?, &*request.server);
-    if !daemon_config::is_name(server) {
+    if !daemon_base::view::is_name(server) {
         return Err(bad("that is not the name of a server".to_owned()));
     }
     let holder = match request.all {

@@ -11,7 +11,7 @@ pub fn plain(text: &str, others: &str, most: usize) -> String {
 /// A name that the gateway takes for a server, with room for a number.
 pub fn server(written: &str) -> String {
     let name = Some(plain(written, "_.-", 60));
-    name.filter(|name| crate::is_name(name))
+    name.filter(|name| daemon_base::view::is_name(name))
         .unwrap_or_else(|| "server".into())
 }
 

@@ -5,10 +5,10 @@
 
 use super::{StoredGrant, grant::UnfitGrant, unplaced};
 use crate::{
-    is_name,
     raw::{self, Money},
     units::{self, HumanDuration},
 };
+use daemon_base::view::is_name;
 use proto::{
     admin::{
         FieldError,

@@ -4,7 +4,7 @@ use super::{DocumentFields, Object, StoredGrant, object_of, unplaced};
 use crate::raw;
 use daemon_base::hash::fingerprint;
 use proto::{
-    doc::{OneOrMany, Spanned},
+    doc::{self, Entry, OneOrMany, Spanned},
     grant::TokenHash,
     identity::Who,
 };
@@ -60,6 +60,15 @@ impl DocumentFields for raw::Grant {
             keys[TOKEN_KEYS[0]] = only.as_str().into();
         }
         keys
+    }
+
+    /// A revocation by 0.5.0 or earlier has left the key in another spelling beside its own.
+    fn repair(entries: &mut Vec<Entry>) {
+        let revokes =
+            |entry: &Entry| entry.key == "revoked" && entry.value.value == doc::Value::Bool(true);
+        if entries.iter().any(revokes) {
+            entries.retain(|entry| revokes(entry) || !entry.key.eq_ignore_ascii_case("revoked"));
+        }
     }
 }
 
@@ -264,6 +273,13 @@ mod tests {
         let expected = json!({ "token_sha256": "sha256:ab", "revoked": true, "later": [1] });
         assert_eq!(grant.to_json(), expected);
         assert!(StoredGrant::read(b"[]").is_err());
+    }
+
+    #[test]
+    fn a_revocation_that_stands_beside_its_other_spelling_is_read() {
+        let grant = grant(r#"{"Revoked":false,"revoked":true}"#);
+        assert!(grant.is_revoked());
+        assert_eq!(grant.to_json(), json!({ "revoked": true }));
     }
 
     #[test]

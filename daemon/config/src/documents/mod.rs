@@ -16,7 +16,7 @@ pub mod change;
 pub mod grant;
 
 use super::raw;
-use proto::doc::{self, Node, Problem, Spanned};
+use proto::doc::{self, Entry, Problem, Spanned};
 use proto_ledger::control::Kind;
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::{Map, Value};
@@ -32,6 +32,9 @@ pub trait DocumentFields: Clone + Serialize + DeserializeOwned {
     fn to_object(&self) -> Object {
         object_of(self)
     }
+
+    /// Makes readable what an earlier release has stored, if the reader rejects it as a whole.
+    fn repair(_entries: &mut Vec<Entry>) {}
 }
 
 impl DocumentFields for raw::Access {}
@@ -67,14 +70,12 @@ impl<T: DocumentFields> StoredDocument<T> {
     pub fn read(body: &[u8]) -> Result<Self, UnreadableDocument> {
         let text = doc::decode_stored(body).map_err(|problem| vec![problem]);
         let node = text.and_then(|text| doc::parse(&text));
-        Self::of_node(&node.map_err(UnreadableDocument::Malformed)?)
-    }
-
-    fn of_node(node: &Node) -> Result<Self, UnreadableDocument> {
-        if !matches!(node.value, doc::Value::Map(_)) {
+        let mut node = node.map_err(UnreadableDocument::Malformed)?;
+        let doc::Value::Map(entries) = &mut node.value else {
             return Err(UnreadableDocument::NoMapping(node.kind()));
-        }
-        let (fields, node) = doc::respelled::<T>(node).map_err(UnreadableDocument::Malformed)?;
+        };
+        T::repair(entries);
+        let (fields, node) = doc::respelled::<T>(&node).map_err(UnreadableDocument::Malformed)?;
         Ok(Self {
             as_read: fields.clone(),
             fields,
@@ -192,7 +193,7 @@ mod tests {
 
     #[test]
     fn a_key_in_two_spellings_stays_a_mistake() {
-        assert!(StoredGrant::read(br#"{"revoked": true, "Revoked": false}"#).is_err());
+        assert!(StoredGrant::read(br#"{"label": "a", "Label": "b"}"#).is_err());
         let twice = json!({ "budget": { "max": 1, "Max": 2 } });
         let body = twice.to_string();
         assert_eq!(respelled(Kind::Grant, body.as_bytes()), Some(twice));

@@ -1,7 +1,7 @@
 //! The `cluster` section as typed.
 
 use crate::{
-    keys::KeyProperty::{LowerIsStricter, NeverBlank},
+    keys::KeyProperty::{LowerIsStricter, NeverBlank, OfNode},
     units::{HumanDuration, SecretRef},
 };
 use proto::doc::Spanned;
@@ -16,29 +16,37 @@ pub struct Cluster {
     /// Directory of the node's identity, keys and (voters) Raft log, made with mode 0700; one process at a time uses
     /// it. Default: `$STATE_DIRECTORY`; without that `/var/lib/tollgate` for root, else `tollgate` in `$XDG_STATE_HOME`
     /// or `~/.local/state`.
+    #[schemars(extend("x-key" = [OfNode]))]
     pub data_dir: Option<Spanned<String>>,
     /// The node's name for people, 1 to 64 of `A-Z a-z 0-9 _ . -`; `${NAME}` is filled in from the environment. Default:
     /// the machine's name. A node keeps the name with which it first started.
+    #[schemars(extend("x-key" = [OfNode]))]
     pub name: Option<Spanned<String>>,
     /// IP address and UDP port where other nodes connect; always mutual TLS, so it may be off loopback. Voters of a
     /// cluster of several need it. Default: none.
+    #[schemars(extend("x-key" = [OfNode]))]
     pub listen: Option<Spanned<String>>,
     /// Host (name or IP address) and port by which other nodes reach `listen`; `${NAME}` is filled in from the
     /// environment. Default: `listen`; required where that is an unspecified address such as `0.0.0.0`.
+    #[schemars(extend("x-key" = [OfNode]))]
     pub advertise: Option<Spanned<String>>,
     /// The cluster to join when the data directory has no identity yet; with it a node never begins a cluster of its
     /// own, except by `bootstrap`. Default: none.
+    #[schemars(extend("x-key" = [OfNode]))]
     pub join: Option<Spanned<Join>>,
     /// Join secrets with which this voter admits any number of nodes. Default: none.
+    #[schemars(extend("x-key" = [OfNode]))]
     pub admit: Option<Spanned<Admit>>,
     /// While this voter leads, it removes lease clients that were silent for this long; at least `5s`. Default: never.
+    #[schemars(extend("x-key" = [OfNode]))]
     pub remove_clients_after: Option<Spanned<HumanDuration>>,
     /// What the node joins as: `voter` (holds the ledger; 1, 3 or 5 of them) or `client` (leases quota; any number).
     /// Default: `voter`.
+    #[schemars(extend("x-key" = [OfNode]))]
     pub role: Option<Spanned<Role>>,
     /// Grants that are kept in the cluster are refused as `unreachable` when the node could not confirm for this long
     /// that they are still valid; `1s` to `1h`. Default: `5s`.
-    #[schemars(extend("x-key" = [LowerIsStricter]))]
+    #[schemars(extend("x-key" = [LowerIsStricter, OfNode]))]
     pub freshness_max: Option<Spanned<HumanDuration>>,
     /// What becomes of the grants in this node's files when it has heard nothing for `freshness_max`, and so may have
     /// missed a stop: `allow` or `deny`. Default: `deny`, except on a single node, and for calls
@@ -48,9 +56,10 @@ pub struct Cluster {
     /// Allows servers that are kept in the cluster to be commands, which this node then starts. Everyone who can change
     /// the cluster's resources can then run programs here. Default: false, except on a single node without `admin.tcp`
     /// that runs as the ordinary user who owns the folder of this file.
-    #[schemars(extend("x-key" = [NeverBlank]))]
+    #[schemars(extend("x-key" = [NeverBlank, OfNode]))]
     pub commands_from_cluster: Option<bool>,
     /// Backups that a voter makes by itself, as `tollgate cluster snapshot` does. Default: none.
+    #[schemars(extend("x-key" = [OfNode]))]
     pub backups: Option<Backups>,
 }
 

@@ -70,6 +70,7 @@ pub struct Config {
     pub grants_files: Vec<Spanned<String>>,
     /// The default of `cluster.data_dir`, for a gateway that has no section `cluster`. Default: none.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(extend("x-key" = [OfNode]))]
     pub data_dir: Option<Spanned<String>>,
     /// Calls that wait for a person's approval.
     #[serde(deserialize_with = "or_default")]

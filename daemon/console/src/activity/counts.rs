@@ -3,15 +3,12 @@
 use super::Filter;
 use crate::{
     Failure, Visit,
-    ui::{
-        self,
-        list::table,
-        words::{self, count},
-    },
+    ui::{self, list::table, words::count},
 };
 use daemon_base::{
     audit::read::{Census, Entry, Totals},
     clock,
+    terminal::capital,
 };
 use http::StatusCode;
 use maud::{Markup, html};
@@ -99,7 +96,7 @@ pub(super) async fn show(visit: &Visit, filter: &Filter) -> Result<Markup, Failu
     let found = counted(visit, filter).await?;
     let names: Vec<&str> = filter.by.split(',').collect();
     let kept = [("by", ""), ("before", ""), ("since", filter.since())];
-    let headings: Vec<String> = names.iter().map(|name| words::capital(name)).collect();
+    let headings: Vec<String> = names.iter().map(|name| capital(name)).collect();
     let columns = headings.iter().map(|heading| (heading.as_str(), ""));
     let unit = if filter.show.is_empty() {
         "Calls"

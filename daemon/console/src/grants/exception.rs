@@ -76,7 +76,8 @@ impl Form {
         document.fields.extends = Some(unplaced(self.extends.clone()));
         if !self.lifts.is_empty() {
             document.fields.lifts.0.push(unplaced(self.lifts.clone()));
-        } else if self.server.is_empty() && terms.budget.is_empty() {
+        } else if self.server.is_empty() && document.fields.budget.is_none() && problems.is_empty()
+        {
             problems.add("", "Choose a server, an amount or a restriction to lift.");
         }
         document

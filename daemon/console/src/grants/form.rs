@@ -13,7 +13,7 @@ use crate::{
         list::{Listing, ROWS},
     },
 };
-use daemon_base::clock;
+use daemon_base::{clock, terminal::capital};
 use daemon_config::{
     documents::change::{GrantChange, NEVER, typed_end},
     who_problem,
@@ -167,7 +167,7 @@ fn rows(form: &Form, servers: &[String], policies: &[String], problems: &Problem
             span.muted.small aria-hidden="true" { "Server" } span.muted.small aria-hidden="true" { "Policy" }
             @for (index, (server, policy)) in form.rows().enumerate() {
                 @for (name, chosen, names, none) in [("server", server, servers, "No server"), ("policy", policy, policies, "None: deny every call")] {
-                    @let (id, label) = (format!("{name}-{index}"), format!("{} {}", ui::words::capital(name), index + 1));
+                    @let (id, label) = (format!("{name}-{index}"), format!("{} {}", capital(name), index + 1));
                     @let field = Field::new(name, &label, chosen).id(&id).hide_label().problems(problems);
                     @if has_lists { (field.select(&options(none, names, chosen))) } @else { (field.suggest(name).placeholder(none)) }
                 }
@@ -363,18 +363,19 @@ pub(super) async fn save(visit: Visit) -> Reply {
         is_for_people: false,
     };
     let change = GrantChange::read(&terms.whole()).unwrap_or_else(|errors| {
-        errors
-            .into_iter()
-            .for_each(|error| problems.add_error(error));
+        for error in errors {
+            problems.add_error(error);
+        }
         GrantChange::default()
     });
-    let new = form.origin.is_empty().then(|| change.new_grant());
+    // Only a stored grant can have the amount that a window needs from an earlier change.
+    let new = (form.origin != "cluster").then(|| change.new_grant());
     let new = new.and_then(|new| problems.check("budget", new));
     if !problems.is_empty() {
         return page(&visit, &form, &problems, html! {}).await;
     }
     let failure = match new {
-        None if form.origin == "file" => {
+        Some(_) if form.origin == "file" => {
             let text = terms.file_text(&opened);
             let text = ui::code(
                 "text",

@@ -12,7 +12,7 @@ use crate::{
     },
 };
 use daemon_api::tool_result::ToolResult;
-use daemon_base::hash::fingerprint;
+use daemon_base::{hash::fingerprint, terminal::capital};
 use maud::{Markup, html};
 use proto::{
     admin::{
@@ -95,12 +95,8 @@ async fn page(visit: &Visit, typed: &Typed) -> Reply {
         true if text("send") == call.fingerprint() => call.send(visit).await,
         true => call.decide(visit).await,
     };
-    let outcome = outcome.unwrap_or_else(|failure| {
-        ui::notice(
-            Tone::Bad,
-            ui::message(&ui::words::capital(&failure.message)),
-        )
-    });
+    let outcome = outcome
+        .unwrap_or_else(|failure| ui::notice(Tone::Bad, ui::message(&capital(&failure.message))));
     let servers: Vec<_> = grant
         .servers
         .iter()
@@ -203,7 +199,7 @@ impl TrialCall<'_> {
                 @if let Some(message) = tried.message.as_ref().filter(|_| !tried.admitted) {
                     p { "The agent reads: " q { (ui::text(message)) } }
                 }
-                @for detail in &tried.details { p { (ui::text(&ui::words::capital(detail))) } }
+                @for detail in &tried.details { p { (ui::text(&capital(detail))) } }
             }))
             p.muted { "Nothing was sent to the server. A real call can still be denied by a used-up limit, a mark, a stop, a changed tool definition, a decision server or a rule about the person." }
             @if self.is_for_people {

@@ -16,6 +16,7 @@ use super::{
     ui::{self, Tone, words},
 };
 use daemon_api::local::{GuardedClient, Unprotected};
+use daemon_base::terminal::capital;
 use maud::{Markup, html};
 use proto::policy::outlook::{ListedTarget, Outcome, ServerOutlook, exception_reach};
 
@@ -97,8 +98,8 @@ fn clients_card(clients: &[GuardedClient]) -> Markup {
                     div {
                         span.call { (client_in(client.client, client.project.as_deref())) }
                         span.call.muted.small {
-                            (ui::text(&words::capital(&client.extent))) "."
-                            @if let Some(why) = &client.why { " " (ui::message(&words::capital(why))) "." }
+                            (ui::text(&capital(&client.extent))) "."
+                            @if let Some(why) = &client.why { " " (ui::message(&capital(why))) "." }
                             @for note in &client.notes { " " (ui::message(&ui::text(note))) }
                         }
                     }
@@ -117,7 +118,7 @@ fn unprotected_card(unprotected: &Result<Unprotected, Failure>) -> Markup {
             @for server in &found.servers {
                 li { div {
                     span.call { (ui::text(&server.name)) span.muted { " · " (client_in(server.client, server.project.as_deref())) } }
-                    span.call.muted.small { (ui::message(&words::capital(&server.why))) }
+                    span.call.muted.small { (ui::message(&capital(&server.why))) }
                 } }
             }
         }

@@ -9,10 +9,9 @@ use crate::{
         self, Icon, Tone,
         field::{Field, hidden},
         list::Listing,
-        words,
     },
 };
-use daemon_base::hash::fingerprint;
+use daemon_base::{hash::fingerprint, terminal::capital};
 use maud::{Markup, html};
 use proto::{
     admin::{
@@ -61,7 +60,7 @@ pub(crate) async fn show(visit: Visit) -> Reply {
     );
     let health = health.unwrap_or_default().servers.pop().unwrap_or_default();
     let body = html! {
-        @for why in &server.why { (ui::notice(Tone::Bad, html! { b { (words::capital(&server.state)) ": " } (ui::message(why)) })) }
+        @for why in &server.why { (ui::notice(Tone::Bad, html! { b { (capital(&server.state)) ": " } (ui::message(why)) })) }
         (servers::changes::notice(&visit, &health))
         @match &outlook {
             Ok(outlook) => {
@@ -94,14 +93,14 @@ pub(crate) async fn in_force(visit: &Visit, server: &str) -> Markup {
             ul.items {
                 @for tool in outlook.tools.iter().filter(|tool| tool.outcome != Outcome::Passes) {
                     li {
-                        div { code { (ui::text(&tool.name)) } span.call.muted.small { (ui::message(&words::capital(&tool.reason))) } }
+                        div { code { (ui::text(&tool.name)) } span.call.muted.small { (ui::message(&capital(&tool.reason))) } }
                         (ui::badge(tone(tool.outcome), tool.outcome.as_str()))
                     }
                 }
                 @for own in outlook.exceptions.iter().filter(|own| own.state == ExceptionState::InForce) {
                     li { (exception(own)) (ui::badge(Tone::Accent, "exception")) }
                 }
-                @for mask in &outlook.masks_in_force { li { div { (ui::message(&words::capital(mask))) } } }
+                @for mask in &outlook.masks_in_force { li { div { (ui::message(&capital(mask))) } } }
             }
         },
         Err(failure) => failure.part(),
@@ -252,7 +251,7 @@ impl RuleCards<'_> {
                     @let is_in_force = outcome == outlook.outcome;
                     // A click on what is in force must not write a rule.
                     button.(tone(outcome).class()) type=(if is_in_force { "button" } else { "submit" })
-                        name="outcome" value=(outcome.as_str()) aria-pressed=(is_in_force) { (words::capital(outcome.as_str())) }
+                        name="outcome" value=(outcome.as_str()) aria-pressed=(is_in_force) { (capital(outcome.as_str())) }
                 }
             }
         };
@@ -260,7 +259,7 @@ impl RuleCards<'_> {
             li id={ "tool-" (fingerprint(&tool.name)) } data-tool=(name) data-outcome=(outlook.outcome.as_str()) {
                 div {
                     div.row { b.mono { (name) } @if outlook.varies { (ui::badge(Tone::Plain, "depends on the call")) } }
-                    (ui::description(tool, &words::capital(&outlook.reason)))
+                    (ui::description(tool, &capital(&outlook.reason)))
                     @for call in &outlook.excepted_calls {
                         p.call.small.excepted { (Icon::Check) " Passes: " code { (ui::text(&call.to_string())) } }
                     }
@@ -339,7 +338,7 @@ impl RuleCards<'_> {
         let body = html! {
             div.pad.stack.tight {
                 @if masks.is_empty() { p { (ui::state(Tone::Warn, "Nothing is masked")) } }
-                @for mask in masks { p.call { (Icon::Lock) " " (ui::message(&words::capital(mask))) } }
+                @for mask in masks { p.call { (Icon::Lock) " " (ui::message(&capital(mask))) } }
                 @if self.outlook.masks && !masks.is_empty() {
                     details.more { summary { "Lift the baseline's mask" } (self.form("servers/unmask", lift)) }
                 }

@@ -5,7 +5,7 @@ use crate::{
     Failure, Visit,
     ui::{Icon, Tone, words},
 };
-use daemon_base::{audit::read::when, clock};
+use daemon_base::{audit::read::when, clock, terminal::capital};
 use daemon_config::policy_form::{ALL_TOOLS, PolicyForm, PolicySection, recorded_use::RecordedUse};
 use http::StatusCode;
 use jiff::tz::TimeZone;
@@ -126,7 +126,7 @@ impl Draft {
         if !closed.is_empty() {
             notice += &format!(
                 " {} without a rule are denied.",
-                words::capital(&closed.join(" and "))
+                capital(&closed.join(" and "))
             );
         }
         notice.extend(self.gaps.iter().map(|gap| format!("\nIncomplete: {gap}.")));

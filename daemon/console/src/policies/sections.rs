@@ -5,8 +5,8 @@ use super::{fields::default_field, row, work::Work};
 use crate::ui::{
     self, Icon,
     field::{hidden, segments},
-    words,
 };
+use daemon_base::terminal::capital;
 use daemon_config::policy_form::PolicySection;
 use maud::{Markup, html};
 use proto::policy::Posture;
@@ -35,7 +35,7 @@ pub(super) fn default(work: &Work, section: PolicySection) -> Markup {
             @let chosen = if is_inherited { "" } else { word };
             div.tool.others id=(name) {
                 div { h3 { (title) } p.muted {
-                    (words::capital(section.key())) " without a rule, and those that the server adds later."
+                    (capital(section.key())) " without a rule, and those that the server adds later."
                     @if is_inherited { " Until you choose, they are " b { @if form.allows_others() { "allowed" } @else { "denied" } } " like every other tool." }
                 } }
                 (segments(name, &title, &[("allow", "Allow"), ("deny", "Deny")], chosen))
@@ -101,7 +101,7 @@ pub(super) fn card(work: &Work, section: PolicySection, typed: &str) -> Markup {
     html! {
         section.card.entries id={ "card-" (key) } {
             header {
-                h2 { (words::capital(key)) }
+                h2 { (capital(key)) }
                 input name={ (key) ".new" } value=(typed) placeholder=(example) aria-label={ "New " (noun) }
                     autocomplete="off" autocapitalize="off" spellcheck="false" data-manual data-enter={ "add-" (key) };
                 button.button id={ "add-" (key) } name="do" value={ "add " (key) } { (Icon::Plus) "Add " (noun) }

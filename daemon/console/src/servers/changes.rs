@@ -8,7 +8,7 @@ use crate::{
     ui::{self, Icon, Tone, field::hidden, words},
 };
 use daemon_api::changed_definition::comparison;
-use daemon_base::hash::fingerprint;
+use daemon_base::{hash::fingerprint, terminal::capital};
 use maud::{Markup, html};
 use proto::admin::{
     pins::{AcceptChanges, ChangedDefinition, GetChanges},
@@ -131,7 +131,7 @@ fn cards(visit: &Visit, server: &str, changes: &[ChangedDefinition]) -> Markup {
     html! {
         @for (at, change) in changes.iter().enumerate() {
             @let compared = comparison(change);
-            (ui::card(&words::capital(&compared.heading), button(&change.digest, "Accept"), html! {
+            (ui::card(&capital(&compared.heading), button(&change.digest, "Accept"), html! {
                 div.diff.unnumbered {
                     @for (sign, line) in &compared.lines {
                         @match sign {

@@ -8,6 +8,7 @@ use crate::{
         list::table,
     },
 };
+use daemon_base::terminal::capital;
 use daemon_config::{
     documents::{StoredServer, unplaced},
     raw::{CountedPrice, Money, Price},
@@ -117,7 +118,7 @@ pub(super) fn card(visit: &Visit, name: &str, document: Option<&str>, tools: &To
         @if !prices.is_empty() { (table(&[("Tool or pattern", ""), ("Price of a call", ""), ("", "")], rows)) }
         div.pad.stack.tight {
             @if prices.len() > LISTED_MAX { p.muted { "The server has " (prices.len() - LISTED_MAX) " more prices." } }
-            @for warning in tools.warnings.iter().take(LISTED_MAX) { (ui::notice(Tone::Warn, ui::message(&ui::words::capital(warning)))) }
+            @for warning in tools.warnings.iter().take(LISTED_MAX) { (ui::notice(Tone::Warn, ui::message(&capital(warning)))) }
             p.muted {
                 "A grant's budget counts only the calls of tools that have a price."
                 " A call that leaves out the argument has the default of the tool's schema, or else the default count. Without either, a budget denies it."

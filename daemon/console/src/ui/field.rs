@@ -1,6 +1,7 @@
 //! The fields of forms. A form that is refused is rendered again from what was sent, with its [`Problems`].
 
 use super::{Icon, Tone, message, notice, text};
+use daemon_base::terminal::capital;
 use maud::{Markup, Render, html};
 
 /// What is wrong with a form: by the name of a field, or under `""` for the whole form.
@@ -14,7 +15,7 @@ impl Problems {
 
     /// Notes an error whose message begins in lower case, as those of commands do.
     pub fn add_error(&mut self, error: proto::admin::FieldError) {
-        let sentence = format!("{}.", super::words::capital(&error.message));
+        let sentence = format!("{}.", capital(&error.message));
         self.add(error.field, sentence);
     }
 

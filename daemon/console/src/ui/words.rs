@@ -1,7 +1,5 @@
 //! Numbers and times as people read them.
 
-pub use daemon_base::terminal::capital;
-
 use daemon_base::clock;
 use maud::{Markup, html};
 use proto_ledger::time::{parse_rfc3339, rfc3339};

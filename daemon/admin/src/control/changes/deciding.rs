@@ -69,7 +69,7 @@ impl Configuration {
             Value::Object(settings) => settings,
             _ => Default::default(),
         };
-        // The other keys of `cluster` give a node its place.
+        // It is the one key that is left of its section, and is compared under its own name.
         let when_silent = settings
             .remove("cluster")
             .map(|mut cluster| cluster["when_silent"].take());

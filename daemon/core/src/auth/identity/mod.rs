@@ -29,7 +29,7 @@ mod vouching;
 
 pub use crate::auth::oauth::Metadata;
 pub use access_token::AccessToken;
-pub use daemon_base::view::{Identity, Person};
+use daemon_base::view::Identity;
 pub use directory::Directory;
 pub use page::{ConnectionChange, PAGE_BODY_BYTES_MAX, Visit};
 pub use people::is_found;

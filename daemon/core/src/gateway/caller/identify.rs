@@ -1,19 +1,16 @@
 //! Stage 1: who sends this? Refuses before a byte of the body is read.
 
 use super::person::{self, ChallengedRequest};
-use crate::{
-    auth::identity::Identity,
-    gateway::{
-        reply::body::{ResponseBody, respond},
-        request::{
-            access::{Caller, Recent, rejection},
-            account,
-            callers::{CallerCache, PlainHead},
-            context::{ConnectionInfo, RequestContext},
-            error::{self, LocalReply, Rejection},
-            headers, record,
-            state::{SharedState, Worker},
-        },
+use crate::gateway::{
+    reply::body::{ResponseBody, respond},
+    request::{
+        access::{Caller, Recent, rejection},
+        account,
+        callers::{CallerCache, PlainHead},
+        context::{ConnectionInfo, RequestContext},
+        error::{self, LocalReply, Rejection},
+        headers, record,
+        state::{SharedState, Worker},
     },
 };
 use daemon_base::{
@@ -24,7 +21,7 @@ use daemon_base::{
     heap::boxed,
     metrics::Stage,
     net::http_io::Response,
-    view::{Credential, View},
+    view::{Credential, Identity, View},
 };
 use http::Uri;
 use proto::{

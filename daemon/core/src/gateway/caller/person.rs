@@ -9,7 +9,7 @@
 //! `hosts`. `X-Forwarded-Host` and `X-Forwarded-Proto` are never read.
 
 use crate::{
-    auth::identity::{Base, Identity, Person, TokenError, challenge, endpoint_path},
+    auth::identity::{Base, TokenError, challenge, endpoint_path},
     gateway::{
         reply::body::{ResponseBody, respond},
         request::{
@@ -22,7 +22,12 @@ use crate::{
     },
 };
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use daemon_base::{attempts::source, clock, lock, net::http_io::Response, view::View};
+use daemon_base::{
+    attempts::source,
+    clock, lock,
+    net::http_io::Response,
+    view::{Identity, Person, View},
+};
 use http::Uri;
 use proto::{
     grant::TOKEN_PREFIX,

@@ -2,7 +2,6 @@
 
 use super::error::{self, Rejection};
 use crate::{
-    auth::identity::Person,
     servers::{
         catalog::{Catalog, ListConnection, ListReader, ReaderKey, Snapshot, Stamp},
         sessions::{LastKey, Session, Sessions},
@@ -17,7 +16,7 @@ use daemon_base::{
     metrics::ServerMetrics,
     permit::{Permits, SpreadPermits},
     seal,
-    view::{AccessDenied, Credential, Grant, Server},
+    view::{AccessDenied, Credential, Grant, Person, Server},
 };
 use proto::{held::Origin, mcp::DefinitionKind, policy::Policy};
 use proto_ledger::id::{GrantId, ServerName};

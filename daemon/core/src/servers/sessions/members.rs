@@ -26,7 +26,7 @@ const STREAM_POLL: Duration = Duration::from_millis(2);
 /// Most messages that wait for a session's stream. Beyond them the oldest is dropped.
 const FOR_STREAM_MAX: usize = 16;
 
-/// Here and below, `server` is a [`Server::scope`](crate::base::view::Server::scope).
+/// Here and below, `server` is a [`Server::scope`](daemon_base::view::Server::scope).
 pub(super) fn key(session: &Session, server: &str) -> u64 {
     key_at(session.key, server)
 }

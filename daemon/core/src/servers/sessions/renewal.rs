@@ -194,7 +194,7 @@ impl Sessions {
     }
 
     /// Returns the notifications that the session's stream owes its client after a renewal.
-    /// `server` is a [`Server::scope`](crate::base::view::Server::scope).
+    /// `server` is a [`Server::scope`](daemon_base::view::Server::scope).
     pub fn take_renewal(&self, session: &Session, server: &str) -> Vec<Vec<u8>> {
         let key = if session.location.is_some() || self.has_outlived_era(session) {
             session.key

@@ -10,7 +10,6 @@
 #[cfg_attr(windows, path = "sys/windows.rs")]
 mod sys;
 
-pub use daemon_base::sys::privileges;
 pub use sys::{ProcessGroup, Signal, Spawner, launcher, process};
 
 use daemon_base::{

@@ -1,4 +1,4 @@
-//! Sends the messages of the node's [`Outbox`](proto::limit::lease::Outbox), and hands the responses
+//! Sends the messages of the node's [`Outbox`](proto_ledger::limit::lease::Outbox), and hands the responses
 //! to the holders.
 
 use super::{lock, state::LimiterState};

@@ -1,6 +1,6 @@
 //! The marks of callers, as one node uses them (docs/src/marks.md).
 //!
-//! The table is in a [`MarkStore`], and `proto::marks` has its rules. [`CallerMarks`] adds what the node remembers to save writes:
+//! The table is in a [`MarkStore`], and `proto_ledger::marks` has its rules. [`CallerMarks`] adds what the node remembers to save writes:
 //! which marks it has just set, and in `reports`, when it last reported that a caller makes calls.
 
 mod durations;

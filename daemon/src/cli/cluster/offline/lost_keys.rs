@@ -1,8 +1,8 @@
 //! Finds the restored servers whose sealed secrets no key of this node opens.
 
 use daemon_base::seal::secret::{SecretKeys, sealed_values};
+use daemon_config::documents::respelled;
 use proto_ledger::control::{Control, Kind, Resource};
-use serde_json::Value;
 use std::path::Path;
 
 /// Names those servers, and says what brings them back. `config` has the node's vault keys.
@@ -19,7 +19,7 @@ pub(super) fn warning(control: &Control, config: &Path, data_dir: &Path) -> Opti
     let keys = SecretKeys::new(&vault_keys.unwrap_or_default(), data_dir);
     let lacks_key = |server: &&Resource| {
         let body = server.body.as_deref().unwrap_or_default();
-        let document: Value = serde_json::from_slice(body).unwrap_or_default();
+        let document = respelled(Kind::Server, body).unwrap_or_default();
         let mut sealed = sealed_values(&document).into_iter();
         sealed.any(|sealed| keys.open(sealed).is_none())
     };

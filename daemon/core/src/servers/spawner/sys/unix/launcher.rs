@@ -1,9 +1,9 @@
 //! The launcher: a short-lived process that prepares itself and then executes a command.
 
-use super::{REQUEST_BYTES_MAX, StartRequest, home, message, privileges};
+use super::{REQUEST_BYTES_MAX, StartRequest, home, message};
 use anyhow::{Context as _, bail, ensure};
 use daemon_base::{
-    sys,
+    sys::{self, privileges},
     view::{Rlimits, RunAs},
 };
 use rustix::process::{Resource, Rlimit, getrlimit, getuid, setrlimit};

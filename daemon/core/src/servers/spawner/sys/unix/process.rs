@@ -1,7 +1,7 @@
 //! The spawner's process: it starts a launcher for each command, passes signals on, and ends with the gateway.
 
-use super::{LEADER_ENDED, PROGRAM_NAME, REASON_BYTES_MAX, message, privileges};
-use daemon_base::sys;
+use super::{LEADER_ENDED, PROGRAM_NAME, REASON_BYTES_MAX, message};
+use daemon_base::sys::{self, privileges};
 use rustix::{
     io::Errno,
     process::{Pid, Signal, WaitId, WaitIdOptions, kill_process_group, setsid, waitid},
