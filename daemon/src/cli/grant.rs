@@ -162,7 +162,9 @@ impl NewGrant {
     fn stanza(&self) -> Value {
         let mut entry = self.document.clone();
         entry.fields.id = unplaced(self.id.clone());
-        entry.to_json()
+        let mut stanza = entry.to_json();
+        stanza["servers"] = json!(entry.fields.servers);
+        stanza
     }
 }
 

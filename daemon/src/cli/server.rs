@@ -43,7 +43,7 @@ enum Command {
     Delete(Delete),
     /// List servers with their health, those of the files and the stored ones
     List(List),
-    /// Show a server and its health; with the document as it was put if it is stored
+    /// Show a server and its health; with its document if it is stored
     Show(Show),
     /// Let the gateway connect to a server and list its tools; exit with 1 if that fails
     Test(Test),

@@ -230,12 +230,7 @@ fn a_folder_may_allow_more_to_grants_and_servers_that_it_does_not_contain() {
         ("grants/g", "{ access: one, client: laptop }"),
     ];
     for (file, text, code, part) in [
-        (
-            "grants/g",
-            "{ access: [one], client: laptop }",
-            0,
-            "`access`",
-        ),
+        ("grants/g", "{ access: [one], client: laptop }", 0, "fine"),
         (
             "access/support",
             "servers: { s: open }",

@@ -230,7 +230,8 @@ fn each_edit_has_the_same_effect_in_every_spelling_and_by_every_way() {
     let gate = Gate::start(&format!(
         "servers: {{ a: {url}, b: {url}, c: {url} }}
 policies: {{ p: {{ inline: {{ version: '1', default: allow }} }} }}
-access: {{ billing: {{ servers: {{ c: p }} }} }}"
+access: {{ billing: {{ servers: {{ c: p }} }} }}
+"
     ));
     let company = Company {
         operator: Operator::today(gate.path("admin/admin.sock")),

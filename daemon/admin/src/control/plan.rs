@@ -8,6 +8,7 @@
 
 use daemon_base::clock;
 use daemon_config::{
+    FileProblem,
     documents::{
         DocumentFields, StoredAccess, StoredDocument, StoredGrant, UnreadableDocument, unplaced,
     },
@@ -308,6 +309,16 @@ fn read<T: DocumentFields>(
         UnreadableDocument::Malformed(problems) => {
             let line = |found: &Problem| format!("{file}:{}: {}", found.at, found.message);
             problems.iter().map(line).collect()
+        }
+        UnreadableDocument::Rejected(problems) => {
+            let line = |problem| {
+                FileProblem {
+                    file: file.clone(),
+                    problem,
+                }
+                .to_string()
+            };
+            problems.into_iter().map(line).collect()
         }
         UnreadableDocument::NoMapping(_) => vec![format!("{file}: {why}")],
     })?;

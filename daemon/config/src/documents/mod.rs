@@ -52,6 +52,9 @@ fn object_of(fields: &impl Serialize) -> Object {
 pub enum UnreadableDocument {
     #[error("{}", .0.first().map_or("", |problem| &problem.message))]
     Malformed(Vec<Problem>),
+    /// It is a mapping, but has a key in two spellings, or too many mistakes.
+    #[error("{}", .0.first().map_or("", |problem| &problem.message))]
+    Rejected(Vec<Problem>),
     #[error("expected the keys of one server or grant, and found {0}")]
     NoMapping(&'static str),
 }
@@ -75,7 +78,7 @@ impl<T: DocumentFields> StoredDocument<T> {
             return Err(UnreadableDocument::NoMapping(node.kind()));
         };
         T::repair(entries);
-        let (fields, node) = doc::respelled::<T>(&node).map_err(UnreadableDocument::Malformed)?;
+        let (fields, node) = doc::respelled::<T>(&node).map_err(UnreadableDocument::Rejected)?;
         Ok(Self {
             as_read: fields.clone(),
             fields,

@@ -10,7 +10,10 @@ use super::{
 };
 use crate::{
     FileProblem, Loaded, Sources,
-    documents::grant::{APPLIED, GENERATION},
+    documents::{
+        DocumentFields as _,
+        grant::{APPLIED, GENERATION},
+    },
     keys::ConfigKey,
     raw,
     units::Text,
@@ -170,6 +173,7 @@ pub fn grant(name: &str, body: &[u8], with: Surroundings<'_>) -> Reading<GrantDo
             let message = "a stored grant has no `id`: its name is its id";
             resolver.error(entry.key_at, message);
         } else if let Value::Map(entries) = &mut node.value {
+            raw::Grant::repair(entries);
             let written = entries
                 .extract_if(.., |entry| entry.key == GENERATION)
                 .next();

@@ -13,7 +13,7 @@ use daemon_base::clock;
 use daemon_config::{
     documents::{
         StoredGrant,
-        change::{GrantChange, LABEL_BYTES_MAX},
+        change::{GrantChange, LABEL_BYTES_MAX, NONE},
         unplaced,
     },
     raw,
@@ -76,8 +76,7 @@ impl Form {
         document.fields.extends = Some(unplaced(self.extends.clone()));
         if !self.lifts.is_empty() {
             document.fields.lifts.0.push(unplaced(self.lifts.clone()));
-        } else if self.server.is_empty() && document.fields.budget.is_none() && problems.is_empty()
-        {
+        } else if self.server.is_empty() && matches!(self.per_person.trim(), "" | NONE) {
             problems.add("", "Choose a server, an amount or a restriction to lift.");
         }
         document

@@ -154,7 +154,7 @@ fn every_role_sees_the_same_of_each_page_on_each_node_whoever_has_looked_before(
         });
     }
 
-    let routes = routes(&Path::new(env!("CARGO_MANIFEST_DIR")).join("src/console"));
+    let routes = routes(&Path::new(env!("CARGO_MANIFEST_DIR")).join("console/src"));
     assert!(routes.len() > 25, "{routes:?}");
     let pages = routes.iter().map(|route| address(route, &approval));
     let mut pages: Vec<_> = pages.chain(["activity.csv?search=dogw".into()]).collect();

@@ -707,7 +707,7 @@ fn a_passed_check_does_not_end_the_outage_of_real_scans() {
 fn the_rewrites_of_a_polls_events_are_bounded_together() {
     let names = json!({ "mail": { "scan": [{ "with": "litellm" }] } });
     let policy = json!({ "events": { "default": "allow", "names": names } });
-    let scanned = Scanned::with(policy, "bounds: { reply_bytes: 1MiB }");
+    let scanned = Scanned::with(policy, "bounds: { reply_bytes: 1MiB }\n");
     // Each event grows to 600 kB.
     let texts = vec![vec!["be wordy"; 30]; 3];
     let params = json!({ "name": "mail", "arguments": { "texts": texts } });

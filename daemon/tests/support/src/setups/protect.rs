@@ -15,7 +15,7 @@ use std::{
     fs::{self, File},
     io::{BufRead as _, BufReader, Write as _},
     ops::Deref,
-    os::unix::fs::symlink,
+    os::unix::{fs::symlink, process::CommandExt as _},
     process::{Child, Command, Output, Stdio},
 };
 
@@ -57,11 +57,21 @@ impl Laptop {
     }
 
     pub fn program_in(&self, folder: &str, program: &str) -> Command {
-        let mut command = self.command(program);
+        let search_path = format!("{}:/usr/bin:/bin", self.path("bin"));
+        // To look a name up in a changed PATH, the standard library would fork the whole test
+        // process, which costs more than most of these programs.
+        let mut candidates = std::env::split_paths(&search_path).map(|folder| folder.join(program));
+        let found = candidates.find(|path| !program.contains('/') && path.is_file());
+        let mut command = self.command(
+            found
+                .as_ref()
+                .map_or(program, |path| path.to_str().unwrap()),
+        );
         command
+            .arg0(program)
             .current_dir(self.path(folder))
             .env("XDG_RUNTIME_DIR", self.path("run"))
-            .env("PATH", format!("{}:/usr/bin:/bin", self.path("bin")));
+            .env("PATH", search_path);
         command
     }
 
