@@ -1,5 +1,5 @@
 // The official TypeScript server and client with the Events extension: node events.mjs OPTIONS [PACKAGES]
-// {"serve": "http" | "stdio", "hooks": origin} emits `mail.received` every 50 ms. Over HTTP it prints its origin.
+// {"serve": "http" | "stdio", "hooks": origin} emits `mail.received` every 200 ms. Over HTTP it prints its origin.
 // {"hooks": origin, "clients": [{"label", "name", "modes", "token", "urls" | "command"}]} subscribes in each mode.
 // A client sends its requests to its `urls` in turn. It prints {"label", "mode", "event" | "error"} for all that arrives.
 import { createServer } from "node:http";
@@ -45,7 +45,7 @@ async function serve() {
     inputSchema: z.object({ box: z.string().meta({ "x-mcp-header": "Box" }) }),
     payloadSchema: z.object({ at: z.number(), text: z.string() }),
   });
-  setInterval(() => mail.emit({ data: { at: Date.now(), text: `card 4${"1".repeat(15)}` } }), 50);
+  setInterval(() => mail.emit({ data: { at: Date.now(), text: `card 4${"1".repeat(15)}` } }), 200);
   const factory = () => new McpServer({ name: "mail", version: "1" }, { extensions: [events] });
   if (options.serve === "stdio") return require("@modelcontextprotocol/server/stdio").serveStdio(factory);
   console.log(`http://127.0.0.1:${await listen(0, createMcpHandler(factory).fetch)}`);

@@ -2,7 +2,7 @@
 
 use crate::installed::{events_peer, node_site};
 use daemon_tests_support::{
-    clock, free_port, new_token,
+    REAL_PATIENCE, clock, free_port, new_token,
     nodes::voter_and_two_clients,
     piped::Piped,
     setups::{
@@ -12,7 +12,7 @@ use daemon_tests_support::{
     tollgate_binary, unix_ms,
 };
 use serde_json::{Value, json};
-use std::{collections::BTreeMap, process::Command, time::Duration};
+use std::{collections::BTreeMap, process::Command};
 
 const EVENT: &str = "mail.received";
 const MODES: [&str; 3] = ["poll", "push", "webhook"];
@@ -32,17 +32,30 @@ impl Arrivals {
 
     /// The first error of this client in this mode, or its first event from after this time.
     fn first_after(&mut self, label: &str, mode: &str, unix_ms: u64) -> Value {
-        self.find(label, mode, |line| {
-            emitted_ms(line).is_none_or(|at| at > unix_ms)
+        let is_later = |line: &&Value| emitted_ms(line).is_none_or(|at| at > unix_ms);
+        self.read_until(label, mode, |arrivals| {
+            arrivals.of(label, mode).iter().find(is_later).cloned()
         })
     }
 
-    /// Reads on until this client has got such a line in this mode.
-    fn find(&mut self, label: &str, mode: &str, is_wanted: impl Fn(&Value) -> bool) -> Value {
-        let until = clock::instant() + Duration::from_secs(60);
+    /// An event as this client and the direct one have got it. The server drops a webhook's event
+    /// when it is too busy, so that need not be the first.
+    fn common_with_direct(&mut self, label: &str, mode: &str) -> (Value, Value) {
+        self.read_until(label, mode, |arrivals| {
+            arrivals.of(label, mode).iter().find_map(|own| {
+                let at = emitted_ms(own)?;
+                let mut direct = arrivals.of("direct", mode).iter();
+                let direct = direct.find(|line| emitted_ms(line) == Some(at))?;
+                Some((own.clone(), direct.clone()))
+            })
+        })
+    }
+
+    fn read_until<T>(&mut self, label: &str, mode: &str, look: impl Fn(&Self) -> Option<T>) -> T {
+        let until = clock::instant() + REAL_PATIENCE;
         loop {
-            if let Some(line) = self.of(label, mode).iter().find(|line| is_wanted(line)) {
-                return line.clone();
+            if let Some(found) = look(self) {
+                return found;
             }
             assert!(clock::instant() < until, "{label} gets nothing by {mode}");
             let line = self.clients.receive();
@@ -116,7 +129,7 @@ fn events_arrive_as_they_do_directly_unless_a_policy_or_a_stop_says_otherwise() 
 
     for mode in MODES {
         for label in OPEN {
-            let mut event = arrivals.first_after(label, mode, 0);
+            let event = arrivals.first_after(label, mode, 0);
             let text = &event["event"]["data"]["text"];
             assert_eq!(*text, format!("card {}", card()), "{event}");
             // A webhook does not pass the gateway, and so keeps the server's own name.
@@ -124,9 +137,7 @@ fn events_arrive_as_they_do_directly_unless_a_policy_or_a_stop_says_otherwise() 
             let prefix = if is_renamed { "s_" } else { "" };
             assert_eq!(event["event"]["name"], format!("{prefix}{EVENT}"));
             if !matches!(label, "command" | "wrap") {
-                let direct = arrivals.find("direct", mode, |line| {
-                    emitted_ms(line) == emitted_ms(&event)
-                });
+                let (mut event, direct) = arrivals.common_with_direct(label, mode);
                 event["event"]["name"] = EVENT.into();
                 for key in ["eventId", "name", "timestamp", "data"] {
                     assert_eq!(event["event"][key], direct["event"][key], "{label} {mode}");

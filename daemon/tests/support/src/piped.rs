@@ -1,6 +1,6 @@
 //! A client on standard input and output.
 
-use crate::{PATIENCE, REAL_PATIENCE, poll};
+use crate::{REAL_PATIENCE, poll};
 use serde_json::{Value, json};
 use std::{
     io::{BufRead, BufReader, Write},
@@ -45,7 +45,7 @@ impl Piped {
     }
 
     pub fn line(&self) -> String {
-        self.lines.recv_timeout(PATIENCE).unwrap()
+        self.lines.recv_timeout(REAL_PATIENCE).unwrap()
     }
 
     pub fn receive(&self) -> Value {
