@@ -100,13 +100,14 @@ service:
   port: 7420
   annotations: {}
 
-# An Ingress for the Service. The manual says what your controller must be told about streams.
+# An Ingress for the Service. Its controller has the duties in "Behind a load balancer" of docs/src/operating.md.
 ingress:
   # The name that clients use. Without one there is no Ingress.
   host: ""
   className: ""
   # A Secret with the certificate for that name.
   tlsSecretName: ""
+  # The chart adds those that ingress-nginx needs, and yours replace them. Any other controller needs its own here.
   annotations: {}
 
 # Closes the pods' ports, except to these peers. The port of the cluster is open only to the gateways of this release.

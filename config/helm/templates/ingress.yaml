@@ -7,9 +7,8 @@ metadata:
   name: {{ $name }}
   namespace: {{ quote .Release.Namespace }}
   labels: {{- include "tollgate.labels" . | nindent 4 }}
-  {{- with $ingress.annotations }}
-  annotations: {{- toYaml . | nindent 4 }}
-  {{- end }}
+  {{- $annotations := include "tollgate.ingressAnnotations" . | fromYaml }}
+  annotations: {{- merge (dict) ($ingress.annotations | default dict) $annotations | toYaml | nindent 4 }}
 spec:
   {{- with $ingress.className }}
   ingressClassName: {{ quote . }}

@@ -517,6 +517,23 @@ class Check:
         assert named == proxy and mcp["ports"] == [{"port": 7420, "protocol": "TCP"}]
         assert test["podSelector"]["matchLabels"].items() <= objects["Pod/other-tollgate-test-tools"]["metadata"]["labels"].items()
 
+    def the_ingress_lets_through_what_the_gateways_accept(self) -> None:
+        def annotations(values: dict[str, Any]) -> dict[str, str]:
+            found = self.rendered({"ingress.host": "mcp.example.com"} | values)["Ingress/other-tollgate"]["metadata"]["annotations"]
+            return {key.removeprefix("nginx.ingress.kubernetes.io/"): value for key, value in found.items()}
+
+        usual = {"backend-protocol": "HTTPS", "proxy-body-size": "4m", "proxy-buffering": "off",
+                 "proxy-next-upstream": "error timeout", "proxy-read-timeout": "360"}
+        assert annotations({}) == usual
+        assert annotations({"tls": {"secretName": "", "insecure": True}}) == usual | {"backend-protocol": "HTTP"}
+        raised = annotations({"config.bounds": {"body_bytes": "16 MiB", "upstream_timeout": "1h30m"}})
+        assert raised == usual | {"proxy-body-size": "16m", "proxy-read-timeout": "5460"}
+        slow = {"url": "http://127.0.0.1:7430/mcp", "timeout": "20m"}
+        raised = annotations({"config.bounds": {"body_bytes": 8_000_000}, "config.servers": {"slow": slow}})
+        assert raised == usual | {"proxy-body-size": "8000000", "proxy-read-timeout": "1260"}
+        own = annotations({"ingress.annotations": {"nginx.ingress.kubernetes.io/proxy-read-timeout": "900", "a": "b"}})
+        assert own == usual | {"proxy-read-timeout": "900", "a": "b"}
+
     def values_of_an_earlier_chart_suffice(self) -> None:
         """`helm upgrade --reuse-values` leaves out the defaults of values that are new."""
         new = ("serviceAccount", "networkPolicy", "ingress", "probes", "podLabels", "extraVolumes", "extraVolumeMounts", "test")
@@ -587,6 +604,7 @@ def main() -> None:
         check.the_other_values_make_objects_that_the_api_server_accepts,
         check.values_for_pods_reach_the_gateways_and_the_check,
         check.the_ingress_and_the_network_policy_open_only_what_is_named,
+        check.the_ingress_lets_through_what_the_gateways_accept,
         check.values_of_an_earlier_chart_suffice,
         check.the_service_monitor_finds_the_metrics_of_every_pod,
         check.the_budget_lets_one_voter_go_at_a_time,
