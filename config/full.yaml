@@ -440,7 +440,7 @@ bounds:
   # A connection without a request ends after this long. Default: `75s`; from `100ms` to `1d`.
   idle_timeout: 75s
   # Time to open a connection to a server. Default: `5s`; from `10ms` to `10m`.
-  connect_timeout: 5s
+  connect_timeout: 30s
   # From forwarding a call to the end of its reply, unless the server sets its own. Each report of progress renews it.
   # Default: `5m`; from `100ms` to `1d`.
   upstream_timeout: 5m

@@ -33,7 +33,7 @@ def certificate(rig):
     return chain, key, both
 
 
-def _nginx(rig, name, on, http, ports, modules="", connections=4096):
+def nginx_with(rig, name, on, http, ports, modules="", connections=4096):
     """One worker that logs nothing."""
     folder = rig.dir / name
     folder.mkdir()
@@ -82,7 +82,7 @@ class Upstream:
         events = "\n".join(
             f"            echo_flush;\n            echo 'data: {with_id(event)}'; echo '';" if at else
             f"            echo 'data: {event}'; echo '';" for at, event in enumerate(calls.events()))
-        self.server = _nginx(rig, name, on, f"""
+        self.server = nginx_with(rig, name, on, f"""
     map $request_body $id {{ '~"id":("[^"]*"|[0-9]+)' $1; }}
     map $request_body $reply {{
         '~"method":"tools/call"' /call$uri;
@@ -184,7 +184,7 @@ def nginx(rig, on, upstream_port, certs, routes=None, name="nginx", access=_limi
             proxy_buffering {"off" if route == "stream" else "on"};
             {access(route)}
         }}""" for route, path in {**routes, None: "/mcp"}.items())
-    server = _nginx(rig, name, on, f"""
+    server = nginx_with(rig, name, on, f"""
     # A bucket that holds a window's calls and is refilled evenly: nginx has no windows.
     limit_req_zone $http_authorization zone=exact:1m rate={calls.EXACT_MAX // calls.EXACT_SECONDS}r/s;
     {upstreams}

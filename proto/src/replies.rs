@@ -36,7 +36,7 @@ mod tests;
 pub use conclusion::{Conclusion, result_label};
 pub use events::{EVENTS_AT_ONCE_MAX, SPEAKS_SSE};
 pub use meaning::{
-    busy_reason, id_fingerprint, is_same_id, outcome_of, outcome_of_status, restarted,
+    LossFound, busy_reason, id_fingerprint, is_same_id, outcome_of, outcome_of_status, restarted,
 };
 pub use occurrences::{events_in, has_cursor, with_events, withheld_event};
 pub use rules::{

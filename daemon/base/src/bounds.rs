@@ -121,7 +121,7 @@ impl Default for Bounds {
             header_timeout: s(10),
             body_timeout: s(30),
             idle_timeout: s(75),
-            connect_timeout: s(5),
+            connect_timeout: s(30),
             upstream_timeout: s(300),
             call_life: s(4 * 3600),
             upstream_idle: 256,

@@ -28,6 +28,7 @@ mod drafts;
 mod drafts_from_use;
 mod durable;
 mod edges;
+mod fates;
 mod figures;
 mod files;
 mod held_calls;

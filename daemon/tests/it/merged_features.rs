@@ -365,12 +365,14 @@ fn a_call_that_has_run_is_not_repeated_when_its_server_then_declines_everything(
     });
     let (gate, token) = gate(&json!({ "s": server.entry() }), "");
     let client = gate.client("", &token);
-    client.call("s_t", json!({}));
+    let first = client.call("s_t", json!({}));
+    assert_eq!((first.status, ran.load(Relaxed)), (410, 1));
     pause(std::time::Duration::from_millis(2_100));
+    // The server now counts as down, so the next call is not even sent.
     let second = client.call("s_t", json!({}));
     assert_eq!(
         (second.status, ran.load(Relaxed)),
-        (410, 2),
+        (503, 1),
         "{}",
         second.text()
     );

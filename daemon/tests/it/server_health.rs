@@ -256,10 +256,9 @@ fn a_session_that_ends_during_a_call_is_no_failure_of_its_command() {
         sessions.iter().any(|session| session.in_flight > 0)
     });
     assert!(client.request("DELETE", &[], b"").status < 300);
-    let text = call.reply().text();
-    assert!(text.contains("ended before the answer"), "{text}");
+    assert_eq!(call.reply().text(), "");
     let lines = gate.audit(1, |line| line["tool"] == "slow");
-    assert_ne!(lines[0]["side"], "upstream", "{lines:?}");
+    assert_eq!(lines[0]["end"], "cancelled", "{lines:?}");
     let health = health(&gate, "s");
     assert_eq!((health.last_error, health.errors), (None, 0));
 }

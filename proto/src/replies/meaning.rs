@@ -32,10 +32,25 @@ pub fn busy_reason(status: u16, body: &[u8]) -> String {
     }
 }
 
-/// The result in the place of a tool call that was not executed, because the server has lost its session.
-pub fn restarted(era: Era) -> String {
-    let text = "[SESSION RESTARTED] The server lost this session: open files, pages and variables are gone. \
-                Nothing was executed. Call again to go on.";
+/// When the gateway has found out that a server has lost the session of a tool call.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LossFound {
+    BeforeSending,
+    /// An ingress may have sent the call to a replica that failed, and then to one that rejected
+    /// it.
+    ByRejection,
+}
+
+/// The result in the place of a tool call whose server has lost its session.
+pub fn restarted(era: Era, found: LossFound) -> String {
+    let fate = match found {
+        LossFound::BeforeSending => "Nothing was executed.",
+        LossFound::ByRejection => "It rejected this call, but may have begun it first.",
+    };
+    let text = format!(
+        "[SESSION RESTARTED] The server lost this session: open files, pages and variables are gone. \
+         {fate} Call again to go on."
+    );
     let mut result =
         serde_json::json!({ "content": [{ "type": "text", "text": text }], "isError": true });
     if era == Era::Modern {

@@ -19,3 +19,13 @@ pub const HAS_GATEWAY: bool = cfg!(unix);
 
 /// Whether launchd runs services here, and not systemd.
 pub const HAS_LAUNCHD: bool = cfg!(target_os = "macos");
+
+/// What has become of the data that was written to a connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Acknowledgement {
+    Complete,
+    /// It is on its way, or the peer answers but has no room for it.
+    Awaited,
+    /// The peer has not answered in the usual time.
+    Overdue,
+}

@@ -4,7 +4,7 @@
 //! it with the id `<grant>/<key of the person>`, so that whatever is bounded or kept by grant is so by person.
 
 use super::{AccessDenied, Binding, Grant, SignInTag, View};
-use crate::lock;
+use crate::{hash::sha256, lock};
 use proto::{
     grant::TokenHash,
     identity::{ClaimValues, Claims, Fit, PersonName},
@@ -15,7 +15,7 @@ use std::{
     fmt,
     ops::Deref,
     sync::{
-        Arc, Mutex,
+        Arc, Mutex, OnceLock,
         atomic::{AtomicBool, Ordering::Relaxed},
     },
 };
@@ -90,7 +90,12 @@ pub struct Person {
     pub base: Arc<str>,
     /// `person/<key>`. It stands for the grant in limits and sessions, which are the same whichever grant a token fits.
     pub owner: GrantId,
+    agent: OnceLock<[u8; 32]>,
 }
+
+/// The claims that name a token's session at its provider, or its OAuth client. Entra writes the
+/// client as `azp` or `appid`, and Okta as `cid`.
+const AGENT_CLAIMS: [&str; 5] = ["sid", "azp", "client_id", "appid", "cid"];
 
 impl Person {
     pub fn new(identity: Arc<Identity>, token: &str, base: Arc<str>) -> Self {
@@ -99,7 +104,21 @@ impl Person {
             token: Zeroizing::new(token.to_owned()),
             identity,
             base,
+            agent: OnceLock::new(),
         }
+    }
+
+    /// Tells the agents of one person apart, as far as their tokens do. A refresh does not change
+    /// it.
+    pub fn agent(&self) -> &[u8; 32] {
+        self.agent.get_or_init(|| match &self.sign_in.id {
+            Some(sign_in) if !sign_in.is_empty() => sha256(sign_in.as_bytes()),
+            _ => {
+                let claims = self.claims();
+                let values = AGENT_CLAIMS.map(|name| claims.get(name));
+                sha256(serde_json::json!(values).to_string().as_bytes())
+            }
+        })
     }
 }
 

@@ -1,7 +1,8 @@
 //! A server at a URL, and the way to it.
 
 use super::{
-    Account, Addresses, Hidden, ProxyVariables, ServerAuth, Zone, session_losses::SessionLosses,
+    Account, Addresses, Hidden, ProxyVariables, ServerAuth, ServerRules, Transport, Zone,
+    session_losses::SessionLosses,
 };
 pub use crate::settings::Proxy;
 use crate::{clock, hash::fingerprint, lock};
@@ -51,6 +52,17 @@ pub struct HttpTarget {
     pub pin: Option<AddressPin>,
     /// Stands for the URL's host beside the address of a session. `None`: the host is an address.
     pub name_tag: Option<Box<str>>,
+    /// Those of its server, which name the secrets in the server's words.
+    pub rules: Option<Arc<ServerRules>>,
+}
+
+impl Transport {
+    pub fn with_rules(mut self, rules: &ServerRules) -> Self {
+        if let Self::Http(target) = &mut self {
+            Arc::make_mut(target).rules = Some(rules.clone().into());
+        }
+        self
+    }
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -88,6 +100,7 @@ pub struct Observed {
     /// When such a rejection was last logged.
     pub warned: Mutex<Option<Instant>>,
     pub refusals: super::refusals::Refusals,
+    pub outage_signs: super::OutageSigns,
     pub addresses: Addresses,
     pub session_losses: Mutex<SessionLosses>,
     /// The tokens and keys that it was sent lately, by account.
@@ -202,6 +215,7 @@ impl HttpTarget {
         let is_named = pool.host.parse::<IpAddr>().is_err();
         Ok(Self {
             pin: None,
+            rules: None,
             name_tag: is_named.then(|| fingerprint(&pool.authority())[..6].into()),
             server: ServerName::new(&pool.host),
             transport: HttpTransport::Auto,

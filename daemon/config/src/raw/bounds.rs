@@ -187,9 +187,11 @@ bounds! {
     body_timeout: HumanDuration = "30s", "100ms"..="1h", Harmless;
     /// A connection without a request ends after this long.
     idle_timeout: HumanDuration = "75s", "100ms"..="1d", Harmless;
-    /// Time to open a connection to a server.
-    connect_timeout: HumanDuration = "5s", "10ms"..="10m", Harmless;
-    /// From forwarding a call to the end of its reply, unless the server sets its own. Each report of progress renews it.
+    /// Time to open a connection to a server. While another of its addresses can be tried, each
+    /// gets at most five seconds.
+    connect_timeout: HumanDuration = "30s", "10ms"..="10m", Harmless;
+    /// From forwarding a call to the end of its reply, unless the server sets its own. Each report
+    /// of progress renews it.
     upstream_timeout: HumanDuration = "5m", "100ms"..="1d", Harmless;
     /// Longest time of a call whose server reports progress or whose client reads slowly.
     call_life: HumanDuration = "4h", "1s"..="366d", Harmless;

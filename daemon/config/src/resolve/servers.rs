@@ -75,11 +75,12 @@ impl Resolver<'_> {
         self.referenced.clear();
         let transport = self.transport(name, raw, bounds)?;
         let secrets = self.server_secrets(name, &transport, baseline);
+        let rules = self.server_rules(raw, secrets);
         Some(Server {
             name: ServerName::new(name),
             origin: self.origin,
-            rules: self.server_rules(raw, secrets),
-            transport,
+            transport: transport.with_rules(&rules),
+            rules,
             state: self.state(raw),
             prefix: self.prefix(name, raw),
             extra_methods: self.extra_methods(raw),

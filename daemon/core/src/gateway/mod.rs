@@ -30,15 +30,18 @@ pub use caller::{
 };
 pub use entry::{lines::LineFront, once::call_once};
 pub use exchange::detached::resume_calls;
-pub use reply::body::{ResponseBody, respond};
+pub use reply::{
+    body::{ResponseBody, respond},
+    stream::KEEP_ALIVE,
+};
 pub use request::{
     callers::CallerCache,
     context::{ConnectionInfo, Via},
-    cut::wake_for_cuts,
     error::{BODY_CUT, BODY_TIMEOUT, BUFFERS, LocalReply, NO_PATH, PAGE_BYTES, Rejection},
     hook_receipt::{HookReceipt, ReceiptSource},
     sole_client::{Remedies, SoleClient},
     state::{Cut, SharedState, Worker},
+    wakers::wake_requests,
 };
 
 use bytes::Bytes;

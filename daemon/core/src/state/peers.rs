@@ -51,6 +51,9 @@ pub struct Preface {
     /// No request follows: the session with this key was renewed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub moved_session: Option<u64>,
+    /// No request follows: the client of the session with this key has ended it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ended_session: Option<u64>,
     /// No request follows: the first node has learned this of a server.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub server_news: Option<ServerNews>,
@@ -97,6 +100,7 @@ impl Preface {
             continues_call: false,
             is_admin: false,
             moved_session: None,
+            ended_session: None,
             server_news: None,
             is_for_totals: false,
             lister: Lister::Modern,

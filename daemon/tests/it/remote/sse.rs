@@ -31,6 +31,8 @@ struct Server {
     streams: Arc<Mutex<Vec<TcpStream>>>,
     /// It has forgotten so many of its first sessions, and leaves their streams open.
     forgotten: Arc<AtomicUsize>,
+    /// While this is `Some`, an ingress answers each message with 502, and counts the tool calls.
+    outage: Arc<Mutex<Option<usize>>>,
 }
 
 impl Server {
@@ -40,6 +42,8 @@ impl Server {
             (streams.clone(), Barrier::new(4), AtomicBool::new(false));
         let forgotten = Arc::<AtomicUsize>::default();
         let first_known = forgotten.clone();
+        let outage = Arc::<Mutex<Option<usize>>>::default();
+        let ingress = outage.clone();
         let scripted = Scripted::start(move |head, message, stream| {
             let path = head.split(' ').nth(1).unwrap();
             let Some(session) = path.strip_prefix("/v1/messages?session=") else {
@@ -70,6 +74,10 @@ impl Server {
             {
                 return reply(stream, "404 Not Found", "text/plain", "");
             }
+            if let Some(calls) = &mut *ingress.lock().unwrap() {
+                *calls += usize::from(message["method"] == "tools/call");
+                return reply(stream, "502 Bad Gateway", "text/plain", "");
+            }
             let send = |message: Value| {
                 let event = format!("data: {message}\n\n");
                 let _ = open.lock().unwrap()[session.parse::<usize>().unwrap()]
@@ -89,6 +97,7 @@ impl Server {
             scripted,
             streams,
             forgotten,
+            outage,
         }
     }
 
@@ -199,6 +208,22 @@ fn a_client_that_begins_with_a_call_finds_the_transport_too() {
     for status in ["500 Oops", "403 No", "202 Accepted"] {
         let setup = Server::start(AtPost::Status(status)).setup("auto");
         assert_eq!(setup.agent(Way::Bridge).text("echo"), "done", "{status}");
+    }
+}
+
+#[test]
+fn an_outage_gets_one_call_although_the_stream_stays_open() {
+    let server = Server::start(AtPost::Silence);
+    let setup = server.setup("sse");
+    for way in [Way::OwnPath, Way::Merged, Way::Wrap] {
+        let mut agent = setup.agent(way).greeted();
+        assert_eq!(agent.text("echo"), "done");
+        *server.outage.lock().unwrap() = Some(0);
+        for _ in 0..4 {
+            assert!(agent.call("echo")["error"].is_object(), "{way:?}");
+        }
+        assert_eq!(server.outage.lock().unwrap().take(), Some(1), "{way:?}");
+        assert_eq!(agent.text("echo"), "done", "{way:?}");
     }
 }
 

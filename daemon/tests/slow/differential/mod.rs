@@ -1,14 +1,16 @@
 //! What a client receives and what a server executes are the same through Tollgate as without it.
 //!
-//! A seed gives a [`Case`]. A [`Visitor`] takes its steps at scripted servers, first directly and then by every [`Way`].
-//! The transcripts of each step must be equal, once the differences in [`intended`] are allowed for.
-//! [`server_side`] compares what a server sees of its sessions.
+//! A seed gives a [`Case`]. A [`Visitor`] takes its steps at scripted servers, first directly and
+//! then by every [`Way`]. The transcripts of each step must be equal, once the differences in
+//! [`intended`] are allowed for. [`server_side`] compares what a server sees of its sessions, and
+//! [`fates`] what becomes of calls that meet a fault.
 //!
 //! `TOLLGATE_DIFFERENTIAL_SEEDS` is the number of seeds, and `TOLLGATE_DIFFERENTIAL_FIRST` the first of them.
 
 mod call;
 mod case;
 mod client;
+mod fates;
 mod intended;
 mod link;
 mod server;

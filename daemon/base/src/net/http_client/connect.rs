@@ -1,11 +1,11 @@
 //! Makes a connection: TCP to the first address that answers, a proxy's tunnel, TLS.
 
-use super::{HttpError, HttpErrorKind, proxy};
+use super::{HttpError, HttpErrorKind, proxy, watched::WatchedStream};
 use crate::{
     bounds::Bounds,
     clock,
     net::{http_io::ByteStream, tls},
-    sys::{is_out_of_descriptors, sockets},
+    sys::is_out_of_descriptors,
     view::{ClientTls, PoolKey, Zone},
 };
 use cluster_platform::simulated;
@@ -23,7 +23,7 @@ use std::{
 };
 use tokio::{
     net::{TcpStream, lookup_host},
-    time::{Instant, sleep, timeout},
+    time::{Instant, sleep, timeout, timeout_at},
 };
 use tokio_rustls::TlsConnector;
 
@@ -31,6 +31,9 @@ use tokio_rustls::TlsConnector;
 const FILES_LIFE: Duration = Duration::from_secs(60);
 /// After this time without an answer the next address is tried too (RFC 8305 §5).
 const ATTEMPT_DELAY: Duration = Duration::from_millis(250);
+/// How long an address gets to accept a connection or to answer a probe, if there is another way.
+/// A server's last address gets `bounds.connect_timeout`, because its server may only be busy.
+pub const ADDRESS_PATIENCE: Duration = Duration::from_secs(5);
 /// How long a name is looked up that a proxy will resolve too.
 const PROXIED_LOOKUP: Duration = Duration::from_secs(1);
 /// Most addresses of one name that are tried.
@@ -70,15 +73,20 @@ impl Connector {
         &self,
         to: &PoolKey,
         destinations: Destinations<'_>,
+        deadline: Instant,
         bounds: &Bounds,
     ) -> Result<(Stream, Option<SocketAddr>), HttpError> {
+        let patience = (destinations.patience.unwrap_or(Duration::MAX)).min(bounds.connect_timeout);
+        let given_up_at = clock::tokio_instant() + patience;
         let mut reached = None;
         let connecting = self.layers(to, destinations, &mut reached, bounds);
-        let connected = timeout(bounds.connect_timeout, connecting).await;
-        match connected.unwrap_or_else(|_| Err(late())) {
-            Ok(stream) => Ok((stream, reached)),
-            Err(error) => Err(naming(to, error)),
-        }
+        let error = match timeout_at(deadline.min(given_up_at), connecting).await {
+            Ok(Ok(stream)) => return Ok((stream, reached)),
+            Ok(Err(error)) => error,
+            Err(_) if deadline < given_up_at => HttpError::timeout(true),
+            Err(_) => late(),
+        };
+        Err(naming(to, error))
     }
 
     async fn layers(
@@ -98,10 +106,7 @@ impl Connector {
                 tcp(&to.host, to.port, to.zone, silence_max).await?
             }
             None => {
-                let patience = destinations.patience.unwrap_or(bounds.connect_timeout);
-                let connected =
-                    timeout(patience, one_of(destinations.addresses.into(), silence_max)).await;
-                let (stream, address) = connected.map_err(|_| late())??;
+                let (stream, address) = one_of(destinations.addresses.into(), silence_max).await?;
                 *reached = Some(address);
                 stream
             }
@@ -189,7 +194,10 @@ fn late() -> HttpError {
 /// The error with the server and the proxy that it is about.
 fn naming(to: &PoolKey, error: HttpError) -> HttpError {
     let (server, why) = (to.authority(), error.detail);
-    let is_unreached = matches!(error.kind, HttpErrorKind::Connect | HttpErrorKind::Silent);
+    let is_unreached = matches!(
+        error.kind,
+        HttpErrorKind::Connect | HttpErrorKind::Silent | HttpErrorKind::Timeout
+    );
     let detail = match (&to.proxy, to.unused_proxy) {
         (Some(proxy), _) => format!("cannot connect to {server} through the proxy {proxy}: {why}"),
         (None, Some(variable)) if is_unreached => format!(
@@ -274,8 +282,10 @@ async fn one_of(
             .with_interval(silence_max.saturating_sub(KEEPALIVE_IDLE) / KEEPALIVE_PROBES)
             .with_retries(KEEPALIVE_PROBES);
         let _ = SockRef::from(&tcp).set_tcp_keepalive(&keepalive);
-        let _ = sockets::limit_unacknowledged((&tcp).into(), silence_max);
-        Ok((Box::new(tcp) as Stream, address))
+        Ok((
+            Box::new(WatchedStream::new(tcp, silence_max)) as Stream,
+            address,
+        ))
     };
     race(addresses, connect)
         .await

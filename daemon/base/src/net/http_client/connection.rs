@@ -1,14 +1,14 @@
 //! One connection to a server. The task that waits for the reply reads and writes it: no other has to be woken.
 
 use super::{
-    HttpError, HttpErrorKind, SWEEP, SWEEPS_MAX,
+    HttpError, HttpErrorKind, IDLE_MAX,
     pool::{IdleConnections, PoolRequest, Users},
     proxy,
 };
 use crate::{
     bounds::Bounds,
     budget::UNCOUNTED_BYTES,
-    lock,
+    clock, lock,
     net::{
         http_io::{ByteStream, HttpIo, READ_BYTES_MAX, ReadError, Response},
         tls,
@@ -28,6 +28,7 @@ use std::{
     pin::pin,
     sync::{Arc, Weak},
     task::{Context, Poll, Waker, ready},
+    time::Duration,
 };
 use tokio::{task::coop::unconstrained, time::Instant};
 
@@ -61,9 +62,12 @@ pub struct PooledConnection {
     /// Where it goes when it is idle, and how many may be there.
     pool: Weak<IdleConnections>,
     pub(super) idle_max: usize,
-    pub(super) idle_sweeps: u32,
-    /// The sweep that drops it.
-    pub(super) sweeps_max: u32,
+    /// When its last reply ended.
+    pub(super) idle_since: std::time::Instant,
+    /// The idle time at which it was last seen open.
+    pub(super) seen_open: Duration,
+    /// The idle time at which it is dropped.
+    pub(super) idle_time_max: Duration,
     /// It has carried a reply.
     is_used: bool,
     /// The server, if the connection leads to a proxy that is to forward the request.
@@ -83,8 +87,9 @@ impl PooledConnection {
             is_reusable: true,
             pool,
             idle_max: 0,
-            idle_sweeps: 0,
-            sweeps_max: SWEEPS_MAX,
+            idle_since: clock::instant(),
+            seen_open: Duration::ZERO,
+            idle_time_max: IDLE_MAX,
             is_used: false,
             forwards_to: None,
         })
@@ -121,7 +126,7 @@ impl PooledConnection {
             proxy::address(self.io.head_buffer(), server);
         }
         self.io.queue(body);
-        (self.idle_max, self.idle_sweeps) = (bounds.upstream_idle, 0);
+        self.idle_max = bounds.upstream_idle;
         let (mut bounds, mut interim) = (bounds.head(), 0);
         bounds.bytes_max *= REPLY_HEAD_FACTOR;
         let mut written = super::REQUEST_WRITTEN.try_with(Clone::clone).ok();
@@ -168,10 +173,10 @@ impl PooledConnection {
             .unwrap_or_default()
             .split(',');
         let timeout_s =
-            hints.find_map(|hint| hint.trim().strip_prefix("timeout=")?.parse::<u32>().ok());
+            hints.find_map(|hint| hint.trim().strip_prefix("timeout=")?.parse::<u64>().ok());
         if let Some(timeout_s) = timeout_s {
-            self.sweeps_max = SWEEPS_MAX.min(timeout_s.saturating_sub(1) / SWEEP.as_secs() as u32);
-            self.is_reusable &= self.sweeps_max > 0;
+            self.idle_time_max = IDLE_MAX.min(Duration::from_secs(timeout_s.saturating_sub(1)));
+            self.is_reusable &= !self.idle_time_max.is_zero();
         }
         Ok(head)
     }

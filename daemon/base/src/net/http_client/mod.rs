@@ -2,10 +2,12 @@
 
 mod connect;
 mod connection;
+mod idle_life;
 mod pool;
 mod proxy;
+mod watched;
 
-pub use connect::{Destinations, first_to_answer, look_up};
+pub use connect::{ADDRESS_PATIENCE, Destinations, first_to_answer, look_up};
 pub use connection::{HttpBody, PooledConnection};
 pub use pool::{PoolRequest, PoolUser};
 
@@ -29,10 +31,7 @@ use std::{
     sync::{Arc, Weak},
     time::Duration,
 };
-use tokio::{
-    sync::Notify,
-    time::{Instant, timeout_at},
-};
+use tokio::{sync::Notify, time::Instant};
 
 tokio::task_local! {
     /// A task that sets this is notified whenever one of its requests has been written whole.
@@ -44,9 +43,8 @@ pub const USER_AGENT: &str = concat!("tollgate/", env!("CARGO_PKG_VERSION"));
 /// How often [`HttpClient::sweep`] is to be called.
 pub const SWEEP: Duration = Duration::from_secs(2);
 
-/// An idle connection is dropped by the sweep after this many, after 20 s: many servers close theirs after a little more.
-/// Counted instead of timed, so that a request reads no clock for it.
-const SWEEPS_MAX: u32 = 10;
+/// An idle connection is dropped after this time. See `idle_life` for how long it takes requests.
+const IDLE_MAX: Duration = Duration::from_secs(20);
 
 /// A connection is retired between two requests after 5 minutes, so that a load balancer behind
 /// its address can choose anew.
@@ -172,9 +170,8 @@ impl HttpClient {
         deadline: Instant,
         bounds: &Bounds,
     ) -> Result<Box<PooledConnection>, HttpError> {
-        let connected =
-            timeout_at(deadline, self.connector.connect(to, destinations, bounds)).await;
-        let (stream, address) = connected.map_err(|_| HttpError::timeout(true))??;
+        let connecting = self.connector.connect(to, destinations, deadline, bounds);
+        let (stream, address) = connecting.await?;
         if to.proxy.is_some() && !to.tls {
             return Ok(PooledConnection::to_proxy(stream, to.clone()));
         }

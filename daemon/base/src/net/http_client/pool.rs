@@ -8,9 +8,10 @@
 use super::{
     SWEEP,
     connection::{IdleState, PooledConnection},
+    idle_life::IdleLife,
 };
-use crate::budget::ByteShare;
-use std::{net::SocketAddr, num::NonZeroU64, sync::Mutex};
+use crate::{budget::ByteShare, clock};
+use std::{net::SocketAddr, num::NonZeroU64, sync::Mutex, time::Duration};
 
 /// Users share connections after this many orderly replies, which also bounds the additional
 /// connections that an orderly server sees.
@@ -86,8 +87,9 @@ pub(super) struct Pool {
         reason = "a connection moves in and out without being copied"
     )]
     idle: Vec<Box<PooledConnection>>,
-    /// How many sweeps it has had, which is the clock by which its connections age.
+    /// How many sweeps it has had, which is the clock by which its connections retire.
     pub sweeps: u32,
+    idle_life: IdleLife,
     pub trust: Trust,
 }
 
@@ -105,12 +107,18 @@ impl Pool {
                     && idle.address == address
                     && self.trust.allows(idle.users.with(request.user))
             })?;
+            let idle = clock::since(self.idle[at].idle_since);
+            if !self.idle_life.is_safe(idle) || idle >= self.idle[at].idle_time_max {
+                // Not every pool is swept, and each must learn.
+                self.inspect();
+                return None;
+            }
             let mut connection = if at + 1 == self.idle.len() {
                 self.idle.pop()?
             } else {
                 self.idle.remove(at)
             };
-            if self.trust.check_idle(&mut connection) {
+            if self.trust.check_idle(&mut connection) == IdleState::Quiet {
                 return Some(connection);
             }
         }
@@ -118,11 +126,13 @@ impl Pool {
 
     /// Takes a connection back whose reply has ended in order.
     #[inline]
-    pub fn put(&mut self, connection: Box<PooledConnection>) {
+    pub fn put(&mut self, mut connection: Box<PooledConnection>) {
         self.trust.note_reply();
         if self.sweeps >= connection.retires_at {
             return;
         }
+        connection.idle_since = clock::instant();
+        connection.seen_open = Duration::ZERO;
         let idle_max = connection.idle_max;
         self.idle.push(connection);
         // The oldest ones go, or a pool that is full of those which a user must skip would keep
@@ -136,12 +146,27 @@ impl Pool {
     pub fn sweep(&mut self) {
         self.sweeps += 1;
         self.trust.note_sweep();
+        self.inspect();
+        self.idle.retain(|connection| {
+            self.trust.allows(connection.users) && self.sweeps < connection.retires_at
+        });
+    }
+
+    /// Learns from the idle connections how long the server keeps them, and drops those that are
+    /// over.
+    #[cold]
+    fn inspect(&mut self) {
+        let now = clock::instant();
         self.idle.retain_mut(|connection| {
-            connection.idle_sweeps += 1;
-            self.trust.check_idle(connection)
-                && self.trust.allows(connection.users)
-                && connection.idle_sweeps < connection.sweeps_max
-                && self.sweeps < connection.retires_at
+            let idle = now.saturating_duration_since(connection.idle_since);
+            let state = self.trust.check_idle(connection);
+            if state == IdleState::Quiet {
+                connection.seen_open = idle;
+                self.idle_life.note_open(idle, now);
+            } else {
+                self.idle_life.note_closed(connection.seen_open, now);
+            }
+            state == IdleState::Quiet && idle < connection.idle_time_max
         });
     }
 }
@@ -200,14 +225,14 @@ impl Trust {
         self == Self::Earned || users != Users::Several
     }
 
-    /// Notes a surplus on an idle connection, and returns whether that can take a request.
+    /// Returns the state of an idle connection, and notes a surplus on it.
     #[inline]
-    fn check_idle(&mut self, connection: &mut PooledConnection) -> bool {
+    fn check_idle(&mut self, connection: &mut PooledConnection) -> IdleState {
         let state = connection.idle_state();
         if state == IdleState::Surplus {
             self.note_surplus();
         }
-        state == IdleState::Quiet
+        state
     }
 }
 

@@ -1,5 +1,6 @@
 //! Sockets without the options of Linux, for macOS and Windows. One listens for all workers.
 
+use crate::sys::Acknowledgement;
 use socket2::SockRef;
 use std::{io, time::Duration};
 
@@ -21,9 +22,14 @@ pub fn limit_unsent(_connection: SockRef<'_>) -> io::Result<()> {
     Ok(())
 }
 
-/// POSIX has no such limit. Keepalive still finds a peer that is lost while nothing is being sent.
+/// POSIX has no such limit.
 pub fn limit_unacknowledged(_connection: SockRef<'_>, _silence: Duration) -> io::Result<()> {
     Ok(())
+}
+
+/// POSIX does not tell. Keepalive still finds a peer that is lost while nothing is being sent.
+pub fn acknowledgement(_connection: SockRef<'_>) -> io::Result<Acknowledgement> {
+    Ok(Acknowledgement::Complete)
 }
 
 /// The address of a Unix socket.

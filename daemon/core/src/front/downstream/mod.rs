@@ -13,7 +13,7 @@ mod timeout_io;
 
 pub use peer::accept_peers;
 
-use crate::gateway::{CallerCache, ConnectionInfo, SharedState, Worker};
+use crate::gateway::{CallerCache, ConnectionInfo, KEEP_ALIVE, SharedState, Worker};
 use cluster_platform::simulated;
 use daemon_base::{
     attempts::source,
@@ -40,6 +40,8 @@ use tokio_rustls::TlsAcceptor;
 
 const LOG: &str = "daemon::downstream";
 
+/// A client may acknowledge nothing for at least this long.
+const CLIENT_SILENCE: Duration = Duration::from_mins(1);
 /// Pause after an accept that failed: the process has no descriptors left, most likely.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
@@ -135,7 +137,7 @@ pub fn start(
     connections: &Arc<Connections>,
     sockets: Vec<(std::net::TcpListener, Listening)>,
 ) {
-    spawn_local(crate::gateway::wake_for_cuts(worker.shared.clone()));
+    spawn_local(crate::gateway::wake_requests(worker.shared.clone()));
     spawn_local(accept_peers(worker.clone(), connections.clone()));
     for (socket, listening) in sockets {
         if simulated::IS_POSSIBLE
@@ -177,7 +179,12 @@ pub async fn accept(
             accepted = listener.accept() => accepted,
         };
         match accepted {
-            Ok(accepted) => serve(&worker, with_ends(accepted), &listening, &connections),
+            Ok(accepted) => serve(
+                &worker,
+                with_ends(&worker, accepted),
+                &listening,
+                &connections,
+            ),
             Err(error) => {
                 tracing::warn!(target: LOG, %error, "cannot accept a connection");
                 tokio::time::sleep(ACCEPT_PAUSE).await;
@@ -194,7 +201,12 @@ pub async fn accept(
     while let Ok(Ok(accepted)) = tokio::time::timeout(patience(), listener.accept()).await {
         // It fails only where there is nothing to undo, or no client any more.
         let _ = sockets::hear_client((&accepted.0).into());
-        serve(&worker, with_ends(accepted), &listening, &connections);
+        serve(
+            &worker,
+            with_ends(&worker, accepted),
+            &listening,
+            &connections,
+        );
     }
 }
 
@@ -226,11 +238,18 @@ fn accept_in_memory(
 }
 
 /// Prepares an accepted socket, and returns it with its remote and its local address.
-fn with_ends((tcp, peer): (TcpStream, SocketAddr)) -> (TcpStream, SocketAddr, SocketAddr) {
+fn with_ends(
+    worker: &Worker,
+    (tcp, peer): (TcpStream, SocketAddr),
+) -> (TcpStream, SocketAddr, SocketAddr) {
     let peer = SocketAddr::new(peer.ip().to_canonical(), peer.port());
     let local = tcp.local_addr().unwrap_or(peer);
     let _ = tcp.set_nodelay(true);
     let _ = sockets::limit_unsent((&tcp).into());
+    // A stream's comments go unanswered if its client has vanished. A client that only does not
+    // read loses its connection after `idle_timeout`, which must come first.
+    let silence_max = worker.shared.bounds().idle_timeout.max(CLIENT_SILENCE) + KEEP_ALIVE;
+    let _ = sockets::limit_unacknowledged((&tcp).into(), silence_max);
     (tcp, peer, local)
 }
 

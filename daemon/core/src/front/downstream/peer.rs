@@ -38,6 +38,9 @@ pub async fn accept_peers(worker: Rc<Worker>, connections: Arc<Connections>) {
             if let Some(key) = preface.moved_session {
                 return worker.shared.sessions.hear_move(key).await;
             }
+            if let Some(key) = preface.ended_session {
+                return worker.shared.cancel_all(key, daemon_base::clock::boot_ns());
+            }
             if let Some(news) = preface.server_news
                 && let Some(view) = worker.shared.views.load()
             {

@@ -146,28 +146,29 @@ impl Gateway {
                 (Transport::Http(target.into()), bounds(), SWEEP)
             }
         };
+        let rules = setup.rules.as_ref().map_or(
+            ServerRules {
+                pin: PinMode::Off,
+                webhook_origins: Vec::from_iter(
+                    client
+                        .passes_any_method
+                        .then(|| ServerRules::ANY_ORIGIN.to_owned()),
+                ),
+                ..ServerRules::default()
+            },
+            |rules| rules.server.clone(),
+        );
         let server = Server {
             name: ServerName::new(WRAP_NAME),
             origin: DefinedIn::File,
-            transport,
+            transport: transport.with_rules(&rules),
             state: State::Session,
             prefix: String::new(),
             extra_methods: setup.extra_methods.unwrap_or_default(),
             roots: true,
             timeout: bounds.call_life,
             calls: REQUESTS_MAX,
-            rules: setup.rules.as_ref().map_or(
-                ServerRules {
-                    pin: PinMode::Off,
-                    webhook_origins: Vec::from_iter(
-                        client
-                            .passes_any_method
-                            .then(|| ServerRules::ANY_ORIGIN.to_owned()),
-                    ),
-                    ..ServerRules::default()
-                },
-                |rules| rules.server.clone(),
-            ),
+            rules,
         };
 
         // The key is no secret. Fingerprints stay in the user's own directory, and a forged state gains nothing: it names an

@@ -1,6 +1,6 @@
 //! One attempt at the server, which goes on without its client if the server does.
 
-use super::{Attempt, NotExecuted, hold};
+use super::{Attempt, Misrouted, hold};
 use crate::gateway::{
     caller::person,
     decide::Admitted,
@@ -55,18 +55,23 @@ pub(super) fn exchange<F: FnOnce() + 'static>(
                 exchange.end(Ending::ClientLeft);
                 Ok(response)
             }
-            Forwarded::NotExecuted => {
-                exchange.recorder.returned();
-                Err(NotExecuted {
-                    recorder: exchange.recorder,
-                    id: exchange.decision.id.clone(),
-                })
-            }
+            Forwarded::NotExecuted => Err(misrouted(exchange, None)),
+            Forwarded::SessionLost(reply) => Err(misrouted(exchange, Some(reply))),
         }
     };
     Outliving {
         exchanging: Some(boxed(exchanging).into()),
         decision,
+    }
+}
+
+#[cold]
+fn misrouted(mut exchange: Exchange, final_reply: Option<LocalReply>) -> Misrouted {
+    exchange.recorder.returned();
+    Misrouted {
+        recorder: exchange.recorder,
+        id: exchange.decision.id.clone(),
+        final_reply: final_reply.map(Box::new),
     }
 }
 

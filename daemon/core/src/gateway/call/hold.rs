@@ -4,7 +4,7 @@
 mod stream;
 
 use self::stream::FirstStep;
-use super::{Attempt, NextStep, Request, begin_request, exchange, pass_on, reject};
+use super::{Attempt, NextStep, Request, begin_request, exchange, lost, pass_on, reject};
 use crate::{
     gateway::{
         decide::{self, Admitted, checks::MissingFact, prepare},
@@ -33,7 +33,7 @@ use proto::{
     held::{Clearance, HeldCall, Inquiry, Notice, Progress, WrongState},
     http1::FieldName,
     mcp::Era,
-    policy::{Code, Denial, Policy},
+    policy::{Code, Denial},
     scan::{Body, Sender},
 };
 use proto_ledger::approval::{ApprovalId, State};
@@ -44,17 +44,6 @@ use tokio::time::{Instant, sleep_until};
 const HELD_GRANT_MAX: usize = 64;
 /// How often one request is routed and judged at most: before and after each yes, and for each route.
 const JUDGEMENTS_MAX: usize = 16;
-
-/// Ends a call that this session has cancelled, if it is held here. Returns whether another node may hold it.
-#[cold]
-pub fn cancel(shared: &SharedState, context: &RequestContext, session: u64, id: &[u8]) -> bool {
-    let binding = context.caller.grant.servers.get(&context.caller.server);
-    let policy = binding.and_then(|binding| binding.policy.as_ref());
-    shared.waiting.cancel(session, id);
-    let may_wait =
-        |policy: &Policy| policy.asks_people() || policy.limits.iter().any(|limit| limit.delays());
-    shared.peers.are_possible() && policy.is_some_and(|policy| may_wait(policy))
-}
 
 /// The rest of the way of a call that a policy holds, or that continues one.
 pub async fn run(
@@ -267,7 +256,14 @@ impl HeldRequest {
             };
             match attempt {
                 Ok(response) => return Step::Reply(response),
-                Err(again) => self.recorder = Some(again.recorder),
+                Err(again) => {
+                    self.recorder = Some(again.recorder);
+                    if let Some(reply) = again.final_reply {
+                        let renewal = lost::renew_session(&worker, context, &self.inner, *reply);
+                        let reply = Box::pin(renewal).await;
+                        return Step::Reply(self.reply(context, None, reply));
+                    }
+                }
             }
         }
         if let Some((_, Some(yes))) = cleared {

@@ -6,6 +6,7 @@
 mod attempt;
 pub mod facts;
 mod hold;
+mod lost;
 pub mod own_stream;
 mod room;
 
@@ -47,7 +48,9 @@ use std::{pin::pin, rc::Rc, time::Duration};
 const ROUTES_MAX: usize = 5;
 /// How many facts one request waits for at most: each once, and again after a change of the view.
 const FACTS_MAX: usize = 16;
-/// For how long a large body is kept in case that it needs another route. Servers say so at once, but may work for long.
+/// For how long a large body is kept in case that it needs another route. Servers say so at once,
+/// but may work for long. A busy server may reject an era late, so a body is kept to its end while
+/// that is in doubt.
 const BODY_KEPT: Duration = Duration::from_secs(1);
 
 /// Rejected requests of one grant in a minute that have an audit record each. The others are counted, as rejections of
@@ -77,13 +80,16 @@ pub struct ForOtherNode {
     is_endless: bool,
 }
 
-/// A request that was not executed, and needs another route.
-struct NotExecuted {
+/// A request whose route has turned out to be wrong.
+struct Misrouted {
     recorder: Box<Recorder>,
     id: Option<Bytes>,
+    /// The reply to a tool call that must not be sent again. Without one, nothing was executed,
+    /// and the request takes another route.
+    final_reply: Option<Box<LocalReply>>,
 }
 
-type Attempt = Result<Response<ResponseBody>, NotExecuted>;
+type Attempt = Result<Response<ResponseBody>, Misrouted>;
 
 /// The whole way of a request to one server.
 pub async fn run(
@@ -334,14 +340,14 @@ async fn route_and_decide(
     if let (Some(id), Some(session)) = (envelope.cancelled_request_id(), &protocol.session)
         && let Some(connection) = target.direct()
     {
-        let may_be_held_elsewhere = hold::cancel(shared, context, session.key, id);
+        shared.waiting.cancel(session.key, id);
         is_for_all = match connection.session_id() {
             // Only the node that has sent the request knows its tag.
             Some(_) => {
                 shared.peers.are_possible()
                     && shared.sessions.requests.tag_of(session, id).is_none()
             }
-            None => may_be_held_elsewhere && !connection.is_held(),
+            None => shared.peers.are_possible() && !connection.is_held(),
         };
         if is_for_all && context.connection.via.is_some() {
             target = Target::Gateway(OwnMessage::Other);
@@ -382,7 +388,7 @@ pub async fn finish(
     let mut kept = Some(request);
     loop {
         let attempt = match (next, &kept) {
-            (Ok(NextStep::Forward(admitted)), _) if is_large => {
+            (Ok(NextStep::Forward(admitted)), _) if is_large && !admitted.guesses_era() => {
                 let attempt = exchange(admitted, recorder, || ());
                 apart(|| forgetting(&mut kept, attempt)).await
             }
@@ -390,9 +396,10 @@ pub async fn finish(
             (Ok(NextStep::Pass(to)), Some(request)) => {
                 rarely(|| pass_on(worker, context, request, *to, recorder)).await
             }
-            (Ok(NextStep::Pass(to)), None) => Err(NotExecuted {
+            (Ok(NextStep::Pass(to)), None) => Err(Misrouted {
                 recorder,
                 id: to.id,
+                final_reply: None,
             }),
             (waits @ Ok(NextStep::Wait(MissingFact::Fact(_))), Some(Request::Message(body))) => {
                 next = rarely(|| with_facts(worker, context, body, waits, &mut recorder)).await;
@@ -411,6 +418,13 @@ pub async fn finish(
             Err(again) => again,
         };
         (recorder, routes) = (again.recorder, routes + 1);
+        if let Some(reply) = again.final_reply {
+            let reply = match &kept {
+                Some(call) => rarely(|| lost::renew_session(worker, context, call, *reply)).await,
+                None => *reply,
+            };
+            return reject(shared, context, recorder, reply);
+        }
         next = match &kept {
             _ if routes > ROUTES_MAX => Err(error::SESSION_GONE.reply(again.id.as_deref())),
             Some(request) => {
@@ -475,9 +489,10 @@ async fn pass_on(
     let row = match (failure, session) {
         (PassError::Gone, Some((owner, access))) => {
             shared.sessions.lose_node(owner, &access, to.node);
-            return Err(NotExecuted {
+            return Err(Misrouted {
                 recorder,
                 id: to.id,
+                final_reply: None,
             });
         }
         (PassError::Gone, ..) => error::NODE_LOST,

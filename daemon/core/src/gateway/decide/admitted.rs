@@ -39,7 +39,11 @@ use proto::{
     admit::target_of,
     held::ForwardedCall,
     http1::{FieldName, Fields},
-    mcp::{self, Capabilities, Era, bridge, merged::Naming},
+    mcp::{
+        self, Capabilities, Era,
+        bridge::{self, LogLevel},
+        merged::Naming,
+    },
     policy::TargetKind,
     replies::ResponseKind,
     scan::{Envelope, Sender, Value, splice},
@@ -58,6 +62,16 @@ pub struct Admitted {
 impl Admitted {
     pub fn decision(&self) -> Rc<Decision> {
         self.decision.clone()
+    }
+
+    /// Whether it is a Modern request to a server that may turn out to speak only the other era.
+    pub fn guesses_era(&self) -> bool {
+        let decision = &*self.decision;
+        decision.era == Era::Modern
+            && self.bridge().is_none()
+            && (decision.worker)
+                .access(&decision.caller, decision.bounds.arc())
+                .is_some_and(|access| !access.profile.is_modern())
     }
 
     /// The shared connection that the message takes, if it takes one.
@@ -144,6 +158,8 @@ impl Admitted {
                     (connection, request).into()
                 }),
                 is_translated,
+                has_state: message.target.has_state(),
+                may_send_events: may_send_events(message),
                 shares_tasks: calls_tool
                     && (era == Era::Modern || envelope.task)
                     && shares_tasks(direct),
@@ -253,6 +269,8 @@ impl Admitted {
                 generation,
                 list_origin: None,
                 is_translated: false,
+                has_state: target.has_state(),
+                may_send_events: true,
                 // The reply to a resumed call may be a task.
                 shares_tasks: (target.direct()).is_some_and(|connection| !connection.is_held()),
                 may_be_asked: false,
@@ -515,6 +533,17 @@ fn may_be_asked(message: &Message<'_>) -> bool {
         }
     };
     is_asked && bridge::may_ask(message.envelope.method)
+}
+
+/// See [`ServerPath::may_send_events`]. A Modern client is asked in a response, and the question
+/// arises only where the gateway assembles the reply.
+#[inline]
+fn may_send_events(message: &Message<'_>) -> bool {
+    message.envelope.progress_token.is_some()
+        || match &message.protocol.session {
+            Some(session) => session.capabilities.bits != 0,
+            None => message.target.is_bridge() && LogLevel::of(message.envelope).is_some(),
+        }
 }
 
 /// Whether a message may be the answer to an elicitation or to sampling. Those to `ping` and

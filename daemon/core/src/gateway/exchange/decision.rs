@@ -66,6 +66,10 @@ pub struct ServerPath {
     pub list_origin: Option<Box<(ListConnection, PageRequest)>>,
     /// The client is Legacy and the server Modern.
     pub is_translated: bool,
+    /// The server has a session or is a command, so a closed request does not stop its work.
+    pub has_state: bool,
+    /// The client has asked for progress or logs, or can be asked something before the response.
+    pub may_send_events: bool,
     /// The reply may be a task, at a server where other grants could name it.
     pub shares_tasks: bool,
     /// The server may ask the user something while the call is open, so the gateway alone keeps
@@ -185,13 +189,11 @@ impl Decision {
         }
     }
 
-    /// Resolves when its client cancels a translated request. Its server has no session that the
-    /// notification could go to.
-    pub fn cancellation(&self) -> Option<impl Future<Output = ()> + use<>> {
-        let session = self.session_key().filter(|_| self.path.is_translated)?;
-        let id = self.id.clone()?;
-        let worker = self.worker.clone();
-        Some(async move { worker.shared.waiting.cancellation(Some(session), &id).await })
+    /// When its client has cancelled it or ended its session, in nanoseconds of the boot clock.
+    #[inline]
+    pub fn cancelled_ns(&self) -> Option<u64> {
+        let cancellations = &self.shared().sessions.cancellations;
+        cancellations.time_of(self.session_key()?, self.id.as_deref()?, self.began_ns)
     }
 
     /// The next deadline of a call whose deadline has come, or `None` if its time is over. The

@@ -6,6 +6,7 @@
 //! record of that request, and it tells those nodes when there is nothing left for them to cancel.
 //! A node also stores each call that it follows, so that another process can resume the watch.
 
+mod polled;
 mod resume;
 mod stored;
 mod watch;
@@ -30,6 +31,7 @@ use crate::{
 };
 use bytes::Bytes;
 use daemon_base::{clock, permit::Permit, tasks::spawn_local, view::Stops};
+use polled::PolledCall;
 use proto::{
     admit::named_tasks,
     mcp::{MODERN, TASKS_EXTENSION},
@@ -38,7 +40,7 @@ use proto::{
     tagged_id::tagged,
 };
 use proto_ledger::{id::RequestId, location::LOCATIONS_OWNER_MAX};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use watch::{DetachedCall, ServerHandle};
 
 const LOG: &str = "daemon::gateway::forward";
@@ -290,6 +292,9 @@ impl Exchange {
         };
         let claims = self.decision.claims();
         let known = shared.sessions.detached.tool_of(&claims, &claim);
+        if is_over {
+            shared.sessions.detached.note_result(&claims, &claim);
+        }
         let noted = self.progress.cut.earlier_tool().unwrap_or_default();
         if let Some(tool) = &known {
             noted.get_or_init(|| tool.clone());
@@ -342,33 +347,37 @@ impl Exchange {
             (None, ..) => return,
         };
         let claim = task_claim(decision, &decision.task_name(task));
-        self.follow(
-            client,
-            ServerHandle::Task(task.into()),
-            claim,
-            clock::instant() + TASK_LIFE,
-        );
-    }
-
-    pub(super) fn follow_polled_call(&self) {
-        let decision = &*self.decision;
-        if let (Some(client), Some(id)) = (&decision.path.client, &decision.id) {
-            let tag = self
-                .resources
-                .in_session
-                .as_ref()
-                .and_then(|request| request.tag);
-            let sent_id = tag.map_or_else(|| id.to_vec(), |tag| tagged(id, tag));
-            self.follow(
-                client.clone(),
-                ServerHandle::Request(sent_id),
-                request_claim(decision, id),
-                decision.latest,
-            );
+        if let Some(call) = self.detached(client, ServerHandle::Task(task.into()), claim) {
+            spawn_local(stored::follow(call, clock::instant() + TASK_LIFE));
         }
     }
 
-    fn follow(&self, client: Client, handle: ServerHandle, claim: Vec<u8>, until: Instant) {
+    /// Returns what the call holds if it cannot be followed.
+    pub(super) fn follow_polled_call(&mut self) -> Option<PolledCall> {
+        let tag = (self.resources.in_session.as_ref()).and_then(|request| request.tag);
+        let polled = PolledCall::take_from(self);
+        let decision = &*self.decision;
+        let (Some(client), Some(id)) = (&decision.path.client, &decision.id) else {
+            return Some(polled);
+        };
+        let sent_id = tag.map_or_else(|| id.to_vec(), |tag| tagged(id, tag));
+        let handle = ServerHandle::Request(sent_id);
+        let Some(mut call) = self.detached(client.clone(), handle, request_claim(decision, id))
+        else {
+            return Some(polled);
+        };
+        call.polled = Some(polled);
+        spawn_local(stored::follow(call, decision.latest));
+        None
+    }
+
+    /// Registers a call that runs on. `None`: it cannot be followed.
+    fn detached(
+        &self,
+        client: Client,
+        handle: ServerHandle,
+        claim: Vec<u8>,
+    ) -> Option<DetachedCall> {
         let shared = self.decision.shared();
         let caller = &self.decision.caller;
         let record = self.recorder.record();
@@ -376,14 +385,15 @@ impl Exchange {
         if let Some(tool) = &record.tool {
             claims.note_detached(&claim, tool);
         } else if matches!(handle, ServerHandle::Request(_)) {
-            return;
+            return None;
         }
         let permits = permits(shared, caller);
         let Some(permits) = permits.filter(|_| claim.len() <= CLAIM_BYTES_MAX) else {
             tracing::warn!(target: LOG, request = %record.request, "a cut will not cancel this call: too many run without a request, or its id is too long");
-            return;
+            return None;
         };
-        let call = DetachedCall {
+        Some(DetachedCall {
+            polled: None,
             worker: self.decision.worker.clone(),
             caller: caller.clone(),
             is_responsible: record.tool.is_some(),
@@ -396,7 +406,6 @@ impl Exchange {
             handle,
             claims,
             claim,
-        };
-        spawn_local(stored::follow(call, until));
+        })
     }
 }

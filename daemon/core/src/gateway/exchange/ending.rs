@@ -7,10 +7,7 @@ use crate::{
         life::{CutCause, Duty, Ending},
         stopped,
     },
-    servers::{
-        sessions::RequestInFlight,
-        upstream::duplex::{CANCEL_GRACE, message::cancel},
-    },
+    servers::upstream::duplex::{CANCEL_GRACE, message::cancel},
 };
 use bytes::Bytes;
 use daemon_base::{
@@ -60,6 +57,12 @@ impl Exchange {
         reply
     }
 
+    /// Whether the client has cancelled the request, and no response has come. The server may then
+    /// close the request, which is no failure.
+    pub fn is_cancelled(&self) -> bool {
+        !self.progress.state.is_answered() && self.decision.cancelled_ns().is_some()
+    }
+
     /// The ending of a call whose client has left, once the connection to its server is closed.
     pub fn leaving(&self) -> Ending {
         match self.after_client() {
@@ -93,6 +96,7 @@ impl Exchange {
             | Ending::Delivered
             | Ending::ClientLeft
             | Ending::Abandoned
+            | Ending::Cancelled
             | Ending::Unread
             | Ending::Closed => None,
         }
@@ -169,14 +173,11 @@ impl Exchange {
     }
 
     /// The stream is over but the call is not: its client may fetch the reply from any node, or
-    /// never. Limits on calls in flight count it for as long as it may last.
+    /// never. A call that cannot be followed keeps its places for as long as it may last.
     fn detach(&mut self) {
         self.recorder.is_resumable = true;
-        self.follow_polled_call();
-        let permits = (self.recorder.take_permits()).filter(|taken| !taken.is_empty());
-        let request = (self.resources.in_session.take()).and_then(RequestInFlight::detached);
-        if permits.is_some() || request.is_some() {
-            self.keep((permits, request), self.progress.deadline);
+        if let Some(unfollowed) = self.follow_polled_call() {
+            self.keep(unfollowed, self.progress.deadline);
         }
     }
 

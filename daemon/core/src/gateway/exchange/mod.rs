@@ -7,6 +7,7 @@
 //! permits are freed.
 
 pub mod affinity;
+mod cancellation;
 mod decision;
 pub mod detached;
 mod ending;
@@ -16,6 +17,7 @@ mod resources;
 pub mod rounds;
 pub mod webhook;
 
+pub use cancellation::CancelWatch;
 pub use decision::{Decision, ExchangeKind, ServerPath};
 pub use progress::{AfterClient, ClientLeft, ReplyProgress, unless_abandoned};
 pub use receipt::Receipt;
@@ -96,7 +98,10 @@ impl Exchange {
             ExchangeKind::Request | ExchangeKind::List { .. } => {
                 if self.progress.state.is_answered() {
                     AfterClient::Over
-                } else if decision.era == Era::Legacy && decision.tenancy().outlasts_client {
+                } else if decision.era == Era::Legacy
+                    && decision.path.has_state
+                    && decision.tenancy().outlasts_client
+                {
                     AfterClient::GoesOn
                 } else {
                     AfterClient::Cancelled

@@ -5,7 +5,7 @@
 use crate::servers::{
     sessions::ServerLink,
     upstream::{
-        Body, Call, Context, Error,
+        Body, Call, Context, Error, SentFlag,
         bridge::Requester,
         client::Client,
         messages::{Messages, event},
@@ -203,7 +203,7 @@ impl Round {
                         &context.upstreams,
                         call,
                         &context.bounds,
-                        &mut false,
+                        &SentFlag::default(),
                     )
                     .await?
             }

@@ -5,7 +5,7 @@
 use super::Decision;
 use crate::servers::{
     sessions::ServerLink,
-    upstream::{Call, Context, Error, bridge::Requester, messages::Messages},
+    upstream::{Call, Context, Error, SentFlag, bridge::Requester, messages::Messages},
 };
 use daemon_base::{clock, tasks::spawn_local};
 use proto::{
@@ -56,7 +56,13 @@ impl Unsubscription {
             ServerLink::Direct(connection) => {
                 let user = context.pool_user();
                 connection
-                    .call_for(user, &context.upstreams, call, &context.bounds, &mut false)
+                    .call_for(
+                        user,
+                        &context.upstreams,
+                        call,
+                        &context.bounds,
+                        &SentFlag::default(),
+                    )
                     .await?
             }
             ServerLink::Bridge(bridge) => {

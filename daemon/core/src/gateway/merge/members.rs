@@ -276,9 +276,9 @@ impl<'a> Members<'a> {
         Some((context, request))
     }
 
-    /// The client's token, by which its shared connections are found.
+    /// See [`RequestContext::agent`], by which its shared connections are found.
     pub fn token(&self) -> &'a [u8] {
-        headers::bearer(&self.context.headers).unwrap_or_default()
+        self.context.agent()
     }
 
     /// Takes a request the ordinary way, with a context from [`Self::context_at`]. Whoever calls this bounds how many are under way.

@@ -9,7 +9,7 @@ use super::{
 use crate::{
     gateway::{
         call::Request,
-        request::{context::RequestContext, headers, state::Worker},
+        request::{context::RequestContext, state::Worker},
         send::pass,
     },
     servers::{
@@ -106,7 +106,7 @@ pub async fn claim_listing(
 ) {
     let shared = &worker.shared;
     let bounds = &context.view.bounds;
-    let token = headers::bearer(&context.headers).unwrap_or_default();
+    let token = context.agent();
     if let Some(access) = worker.access(&context.caller, bounds)
         && let Some(node) = shared.sessions.listing_node(session, token, &access).await
     {
@@ -374,8 +374,8 @@ async fn end_here(members: &Members<'_>, notice: Option<&Envelope<'_>>) {
     };
     if !is_first {
         // A call that still waits on this node must not be sent either.
-        let cancellations = &members.worker.shared.sessions.cancellations;
-        cancellations.note(session.key, None, members.context.began_ns);
+        let shared = &members.worker.shared;
+        shared.cancel_all(session.key, members.context.began_ns);
     }
     let ending = members.bindings().filter_map(|binding| {
         let session = session.clone();
@@ -389,7 +389,7 @@ async fn end_here(members: &Members<'_>, notice: Option<&Envelope<'_>>) {
         Some(spawn_local(async move {
             if let Some(access) = worker.access(&context.caller, &context.view.bounds) {
                 let sessions = &worker.shared.sessions;
-                let token = headers::bearer(&context.headers).unwrap_or_default();
+                let token = context.agent();
                 let leaving = OptionFuture::from(sessions.leave_listing(&session, token, &access));
                 tokio::join!(leaving, sessions.end_own(&session, &access, tells_server));
             }

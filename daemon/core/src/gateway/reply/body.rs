@@ -3,10 +3,12 @@
 mod delivery;
 mod json;
 mod nested;
+mod of_events;
 
 pub use delivery::{Delivery, Recipient};
 pub use json::{JsonBody, Passing};
 pub use nested::{ReplySource, messages, pipe, send_event};
+pub use of_events::{JsonOfEvents, is_only_response};
 
 use crate::gateway::request::{
     error::LocalReply,
@@ -20,7 +22,7 @@ use http::StatusCode;
 use proto::http1::FieldName;
 use std::{
     rc::Rc,
-    task::{Context, Poll},
+    task::{Context, Poll, ready},
     time::Instant,
 };
 use tokio::sync::{
@@ -51,18 +53,85 @@ pub struct EventsBody {
     /// That of the event that was taken last.
     report: Option<oneshot::Sender<Ending>>,
     length: Option<u64>,
-    /// What fills the queue, unless other tasks do. The task that writes to the client runs it, so that no other has to be
-    /// woken for an event.
+    /// A piece that goes before those in the queue.
+    first: Option<Result<Bytes, Cut>>,
+    as_json: Option<Box<JsonOfEvents>>,
+    /// What fills the queue, unless other tasks do. The task that writes to the client runs it, so
+    /// that no other has to be woken for an event.
     relay: Option<(LocalBoxFuture<'static, ()>, Rc<Worker>)>,
 }
 
 impl EventsBody {
+    fn new(length: Option<u64>) -> (EventSender, Self) {
+        let (sender, queue) = mpsc::channel(EVENTS);
+        let body = Self {
+            queue,
+            report: None,
+            length,
+            first: None,
+            as_json: None,
+            relay: None,
+        };
+        (sender, body)
+    }
+
+    /// A body that this future fills, and nobody else.
+    pub(super) fn relayed<F: Future<Output = ()> + 'static>(
+        worker: Rc<Worker>,
+        length: Option<u64>,
+        relay: impl FnOnce(EventSender) -> F,
+    ) -> Self {
+        let (sender, mut body) = Self::new(length);
+        body.relay = Some((Box::pin(relay(sender)), worker));
+        body
+    }
+
+    /// Waits for the first piece, which stays in the body. `None`: it has no proper one.
+    pub(super) fn poll_peek(&mut self, cx: &mut Context<'_>) -> Poll<Option<Bytes>> {
+        self.first = ready!(self.poll_queue(cx));
+        Poll::Ready(self.first.iter().flatten().next().cloned())
+    }
+
+    /// Gives it a first piece, unless it has one.
+    pub(super) fn begin_with(&mut self, piece: Bytes) {
+        self.first.get_or_insert(Ok(piece));
+    }
+
+    pub(super) fn turn_into_json(&mut self, conversion: JsonOfEvents) {
+        self.as_json = Some(conversion.into());
+    }
+
+    fn has_queued(&self) -> bool {
+        self.first.is_some() || !self.queue.is_empty()
+    }
+
+    fn is_end(&self) -> bool {
+        self.relay.is_none()
+            && self.queue.is_closed()
+            && !self.has_queued()
+            && self.as_json.as_ref().is_none_or(|json| json.is_answered())
+    }
+
     fn drive(&mut self, cx: &mut Context<'_>) {
         self.relay
             .take_if(|(relay, _)| relay.as_mut().poll(cx).is_ready());
     }
 
     fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Bytes, Cut>>> {
+        let piece = match self.first.take() {
+            None => ready!(self.poll_queue(cx)),
+            first => first,
+        };
+        Poll::Ready(match &mut self.as_json {
+            None => piece,
+            Some(json) => piece
+                .transpose()
+                .map(|piece| json.convert(piece))
+                .transpose(),
+        })
+    }
+
+    fn poll_queue(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Bytes, Cut>>> {
         if self.queue.is_empty() {
             self.drive(cx);
         }
@@ -103,16 +172,8 @@ impl ResponseBody {
     }
     /// A body for events, and where they go in.
     pub fn events() -> (EventSender, Self) {
-        let (sender, queue) = mpsc::channel(EVENTS);
-        (
-            sender,
-            Self::Events(EventsBody {
-                queue,
-                report: None,
-                length: None,
-                relay: None,
-            }),
-        )
+        let (sender, body) = EventsBody::new(None);
+        (sender, Self::Events(body))
     }
     /// A body that this future fills, and nobody else.
     pub fn relayed<F: Future<Output = ()> + 'static>(
@@ -120,13 +181,7 @@ impl ResponseBody {
         length: Option<u64>,
         relay: impl FnOnce(EventSender) -> F,
     ) -> Self {
-        let (sender, queue) = mpsc::channel(EVENTS);
-        Self::Events(EventsBody {
-            queue,
-            report: None,
-            length,
-            relay: Some((Box::pin(relay(sender)), worker)),
-        })
+        Self::Events(EventsBody::relayed(worker, length, relay))
     }
     /// Its length, if that is known before it is read.
     pub fn length(&self) -> Option<u64> {
@@ -148,7 +203,7 @@ impl ResponseBody {
     fn has_queued(&self) -> bool {
         match self {
             Self::Full(bytes) => bytes.is_some(),
-            Self::Events(events) => !events.queue.is_empty(),
+            Self::Events(events) => events.has_queued(),
             Self::Json(_) | Self::Delivery(_) => false,
         }
     }
@@ -174,9 +229,7 @@ impl ResponseBody {
         match self {
             Self::Full(bytes) => bytes.is_none(),
             Self::Json(json) => json.is_end(),
-            Self::Events(events) => {
-                events.relay.is_none() && events.queue.is_closed() && events.queue.is_empty()
-            }
+            Self::Events(events) => events.is_end(),
             Self::Delivery(_) => false,
         }
     }

@@ -3,6 +3,7 @@
 
 pub mod body;
 pub mod inspect;
+mod late;
 pub mod relay;
 pub mod scanned;
 pub mod stream;

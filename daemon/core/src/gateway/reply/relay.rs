@@ -3,7 +3,7 @@
 
 use super::{
     body::{Passing, Recipient, ResponseBody, event_stream, respond},
-    inspect,
+    inspect, late,
     stream::{self, Framing},
 };
 use crate::{
@@ -25,7 +25,7 @@ use crate::{
     },
 };
 use bytes::Bytes;
-use daemon_base::net::http_io::Response;
+use daemon_base::{heap::rarely, net::http_io::Response};
 use http::StatusCode;
 use proto::{
     http1::{FieldName, Fields},
@@ -106,6 +106,9 @@ pub async fn relay(reply: upstream::Reply, mut exchange: Exchange) -> Response<R
     if is_stream {
         head.insert(FieldName::XAccelBuffering, "no");
         head.insert(FieldName::CacheControl, "no-cache");
+        if body.is_assembled() && late::may_become_json(&exchange) {
+            return rarely(|| late::respond(head, body, exchange)).await;
+        }
         return response(
             status,
             head,
@@ -224,8 +227,13 @@ impl Exchange {
             respond(self.reject(reply))
         } else if ending == Ending::Deadline {
             reject(self, error::TIMEOUT)
-        } else {
+        } else if self.decision.left.get() {
             respond(error::CLIENT_LEFT.reply(None))
+        } else {
+            // A stream without a response is the reply to a request that was cancelled.
+            let upstream = self.recorder.upstream_status();
+            self.recorder.status(StatusCode::OK.as_u16(), upstream);
+            event_stream(ResponseBody::Full(None))
         }
     }
 }

@@ -20,7 +20,7 @@ use crate::{
     gateway::{
         exchange::{Exchange, ExchangeKind},
         request::{
-            life::{CallState, CutCause},
+            life::{CallState, CutCause, Ending},
             state::EventSender,
         },
     },
@@ -143,7 +143,7 @@ impl Relay {
                     }
                     interrupts.forget_client(exchange);
                 }
-                Interrupt::Cancelled => return End::Cancelled,
+                Interrupt::Cancelled(ending) => return End::Cancelled(ending),
                 Interrupt::Deadline if !is_late(exchange, self.body.is_assembled()).await => {
                     interrupts.follow_deadline(exchange);
                 }
@@ -207,6 +207,12 @@ impl Relay {
 
     /// Checks what a piece of the stream completes, and sends it on: all of it at once.
     async fn pass(&mut self, chunk: Option<Result<Bytes, Error>>) -> Result<(), End> {
+        if let Some(Err(error)) = &chunk
+            && self.body.is_assembled()
+        {
+            // The gateway has begun this stream itself, perhaps before it could send the request.
+            self.exchange.recorder.settle(error.outcome());
+        }
         let chunk = match self
             .framing
             .frame(chunk.transpose().map_err(End::of_error)?)
@@ -222,7 +228,7 @@ impl Relay {
                         End::Complete
                     } else if self.body.is_assembled() {
                         // The gateway ends such a reply itself, in an error for any other reason.
-                        End::Cancelled
+                        End::Cancelled(Ending::Cancelled)
                     } else {
                         End::broken("the stream ended without the reply".into())
                     },

@@ -2,6 +2,7 @@
 
 use super::{
     access::Caller,
+    headers,
     scan_report::{ScanReport, ScanTask},
 };
 use crate::{
@@ -161,6 +162,15 @@ pub enum Awaited {
 }
 
 impl RequestContext {
+    /// What tells apart the clients of one grant that have no session: the token, or for a person,
+    /// whose token is refreshed, the sign-in and the OAuth client.
+    pub fn agent(&self) -> &[u8] {
+        match &self.caller.person {
+            Some(person) => person.agent(),
+            None => headers::bearer(&self.headers).unwrap_or_default(),
+        }
+    }
+
     /// For a further request in the same caller's name, which arrives now. It has no permit yet.
     pub fn another(&self) -> Box<Self> {
         let mut context = Self::new(

@@ -5,19 +5,19 @@ use super::{
     life::CutCause,
     state::SharedState,
     stopped::{covers, cuts},
+    wakers::{WakeReason, WakerSlot},
 };
 use daemon_base::{
     clock,
-    drain::{Drain, Phase},
+    drain::Phase,
     view::{AccessDenied, View},
 };
 use proto::audit::Record;
 use smallvec::SmallVec;
 use std::{
-    cell::RefCell,
     pin::Pin,
     sync::{Arc, OnceLock},
-    task::{Context, Poll, Waker},
+    task::{Context, Poll},
 };
 
 impl CutCause {
@@ -73,8 +73,7 @@ pub struct CutWatch {
     tool: Option<SmallVec<u8, 32>>,
     /// The tool of the earlier call whose result this request fetches, once that is known.
     earlier_tool: Option<Arc<OnceLock<String>>>,
-    /// Its place in [`WAITING`].
-    slot: Option<usize>,
+    slot: WakerSlot,
     cause: Option<CutCause>,
     /// A stop ends it even without `--cut`.
     ends_at_any_stop: bool,
@@ -87,7 +86,7 @@ impl CutWatch {
             view: Some(revision),
             tool: tool.map(|tool| SmallVec::from(tool.as_bytes())),
             earlier_tool: None,
-            slot: None,
+            slot: WakerSlot::default(),
             cause: None,
             ends_at_any_stop: false,
         }
@@ -117,7 +116,7 @@ impl CutWatch {
         Self {
             tool: self.tool.clone(),
             earlier_tool: self.earlier_tool.clone(),
-            slot: None,
+            slot: WakerSlot::default(),
             ..*self
         }
     }
@@ -180,7 +179,7 @@ impl CutWatch {
         if let Some(cause) = self.check(shared, caller) {
             return Poll::Ready(cause);
         }
-        WAITING.with_borrow_mut(|waiting| waiting.register(&mut self.slot, cx.waker()));
+        self.slot.register(WakeReason::Cut, cx.waker());
         Poll::Pending
     }
 
@@ -198,70 +197,4 @@ impl CutWatch {
             Poll::Pending => self.poll(cx, shared, caller).map(Err),
         }
     }
-}
-
-impl Drop for CutWatch {
-    #[inline]
-    fn drop(&mut self) {
-        if let Some(slot) = self.slot {
-            // The waker is dropped outside of the borrow: it may be the last reference to a task.
-            let _ = WAITING.try_with(|waiting| waiting.borrow_mut().remove(slot));
-        }
-    }
-}
-
-thread_local! {
-    /// The requests of this core that wait for a server. Waiting on the shared view would cost each of them a lock.
-    static WAITING: RefCell<Wakers> = const {
-        RefCell::new(Wakers {
-            slots: Vec::new(),
-            free: Vec::new(),
-        })
-    };
-}
-
-/// At most one for each call in flight.
-struct Wakers {
-    slots: Vec<Option<Waker>>,
-    free: Vec<usize>,
-}
-
-impl Wakers {
-    fn register(&mut self, slot: &mut Option<usize>, waker: &Waker) {
-        let at = *slot.get_or_insert_with(|| {
-            self.free.pop().unwrap_or_else(|| {
-                self.slots.push(None);
-                self.slots.len() - 1
-            })
-        });
-        match &mut self.slots[at] {
-            Some(known) => known.clone_from(waker),
-            empty @ None => *empty = Some(waker.clone()),
-        }
-    }
-
-    fn remove(&mut self, slot: usize) -> Option<Waker> {
-        self.free.push(slot);
-        self.slots[slot].take()
-    }
-}
-
-/// Wakes the waiting requests of this core at each new view, and at the end of a drain. Each core
-/// runs it.
-pub async fn wake_for_cuts(shared: Arc<SharedState>) {
-    let wake_all = || {
-        let wakers = WAITING.with_borrow(|waiting| waiting.slots.clone());
-        wakers.into_iter().flatten().for_each(Waker::wake);
-    };
-    let mut views = shared.views.subscribe();
-    let at_views = async {
-        while views.changed().await.is_ok() {
-            wake_all();
-        }
-    };
-    let at_drain = async {
-        Drain::reached(&mut shared.drain.subscribe(), Phase::Cutting).await;
-        wake_all();
-    };
-    tokio::join!(at_views, at_drain);
 }

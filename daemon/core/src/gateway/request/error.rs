@@ -10,7 +10,7 @@ use http::StatusCode;
 use proto::{
     mcp::{self, Era},
     policy::{Code, Denial},
-    replies,
+    replies::{self, LossFound},
     scan::{Kind, Reason, Refusal},
 };
 use proto_ledger::id::RequestId;
@@ -358,12 +358,12 @@ impl LocalReply {
 
     /// In the place of the first call of a tool after the server has lost what it remembered.
     #[cold]
-    pub fn restarted(id: Option<&[u8]>, era: Era) -> Self {
+    pub fn restarted(id: Option<&[u8]>, era: Era, found: LossFound) -> Self {
         Self {
             decision: "error",
             label: "session_restarted",
             side: "upstream",
-            ..Self::own(id, replies::restarted(era))
+            ..Self::own(id, replies::restarted(era, found))
         }
     }
 
@@ -495,7 +495,7 @@ pub enum Failure {
     Server(upstream::Error),
     /// It was not sent.
     Local(Box<LocalReply>),
-    /// The server has rejected it for its session, era or transport.
+    /// The server has rejected it for its era, transport or headers, and so before it ran.
     Mismatch,
     /// Its client has cancelled it, so it was not sent.
     Cancelled,

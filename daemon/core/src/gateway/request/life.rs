@@ -50,6 +50,8 @@ pub enum Ending {
     ClientLeft,
     /// The client has left or cancelled, and the server learns that from a closed connection.
     Abandoned,
+    /// The client has cancelled with a message, and the server has had its time to stop.
+    Cancelled,
     /// The client has stopped reading while others needed the memory, or has taken too long.
     Unread,
     /// An operator has stopped or revoked the call.
@@ -113,11 +115,12 @@ mod tests {
     use super::{CallState::*, *};
 
     const CUT: Ending = Ending::Cut(CutCause::Stop);
-    const ENDINGS: [Ending; 9] = [
+    const ENDINGS: [Ending; 10] = [
         Ending::Replied,
         Ending::Delivered,
         Ending::ClientLeft,
         Ending::Abandoned,
+        Ending::Cancelled,
         Ending::Unread,
         CUT,
         Ending::Closed,

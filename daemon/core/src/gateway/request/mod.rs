@@ -21,3 +21,4 @@ pub mod stopped;
 pub mod sweep;
 pub mod tenancy;
 pub mod unconnected;
+pub mod wakers;

@@ -177,8 +177,14 @@ impl std::fmt::Debug for SharedState {
 }
 
 impl SharedState {
-    /// Asks the issuer again about an opaque token whose stream or held call has outlasted the last answer. If the token is no
-    /// longer active, the next check of the caller's access fails.
+    /// Cancels all that a session has sent to this node until this time.
+    pub fn cancel_all(&self, session: u64, at_ns: u64) {
+        self.sessions.cancellations.note(session, None, at_ns);
+        self.waiting.cancel_all(session);
+    }
+
+    /// Asks the issuer again about an opaque token whose stream or held call has outlasted the last
+    /// answer. If the token is no longer active, the next check of the caller's access fails.
     #[inline]
     pub fn check_token_again(&self, view: &Arc<View>, person: Option<&Arc<Person>>, at_ms: u64) {
         let Some(person) =

@@ -21,7 +21,8 @@ pub struct Tenancy {
     pub hides_credential_errors: bool,
     /// A grant can name only the tasks that it has begun.
     pub separates_tasks: bool,
-    /// A Legacy request goes on when its client leaves. A sole client leaves only by cancelling.
+    /// A Legacy request in a session of its server goes on when its client leaves. A sole client
+    /// leaves only by cancelling.
     pub outlasts_client: bool,
     /// Much work for rules waits for its grant's turn. A sole client has nobody to share with, and
     /// its process ends as soon as the last line of its command has been read.

@@ -39,7 +39,8 @@ use protocol::{is_listing, question_id};
 use std::time::Duration;
 use tokio::time::timeout;
 
-/// Longest wait for a connection, behind other requests that try to open it.
+/// Longest wait for a connection, behind other requests that try to open it, unless the server's
+/// `timeout` is longer.
 const FIND_WAIT: Duration = Duration::from_secs(90);
 
 pub enum Route {
@@ -76,6 +77,12 @@ impl Target {
                 ..
             })
         )
+    }
+
+    /// Whether it is a session at a server, or a command.
+    #[inline]
+    pub fn has_state(&self) -> bool {
+        matches!(self, Self::Server(server_route) if server_route.link.connection().has_state())
     }
 
     /// Whether a message of this era must be made a Modern one.
@@ -427,16 +434,13 @@ pub async fn route_stream(
         }
         return find(worker, context, protocol, None).await;
     }
-    let session = protocol
-        .session
-        .as_ref()
-        .filter(|session| session.can_end());
+    let session = protocol.session.as_ref();
+    if let Some(session) = session {
+        worker.shared.cancel_all(session.key, context.began_ns);
+        worker.shared.sessions.announce_end(session.key);
+    }
+    let session = session.filter(|session| session.can_end());
     let session = session.ok_or_else(|| error::NOTHING_TO_END.reply(None))?;
-    worker
-        .shared
-        .sessions
-        .cancellations
-        .note(session.key, None, context.began_ns);
     match worker
         .shared
         .sessions
@@ -498,7 +502,7 @@ async fn find(
         }
     };
     let late = |_| Err(Error::unsent(ErrorKind::Timeout, "no connection in time").into());
-    let Some(found) = timeout(FIND_WAIT, looking)
+    let Some(found) = timeout(FIND_WAIT.max(access.server.timeout), looking)
         .await
         .unwrap_or_else(late)
         .transpose()

@@ -181,7 +181,7 @@ impl ClientProtocol {
         context: &'a RequestContext,
         capabilities: &'a Capabilities,
     ) -> ConnectionOwner<'a> {
-        let token = headers::bearer(&context.headers).unwrap_or_default();
+        let token = context.agent();
         self.session_owner(&context.caller, token)
             .unwrap_or(ConnectionOwner::Grant(token, capabilities))
     }

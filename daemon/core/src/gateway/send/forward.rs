@@ -5,7 +5,7 @@ use crate::{
     gateway::{
         decide::{Admitted, reply_rules},
         exchange::{
-            Decision, Exchange, ExchangeKind, Outgoing, affinity, detached::TaskRole,
+            CancelWatch, Decision, Exchange, ExchangeKind, Outgoing, affinity, detached::TaskRole,
             unless_abandoned,
         },
         request::{
@@ -19,7 +19,7 @@ use crate::{
     servers::{
         sessions::{Access, ConnectionOwner, ServerLink, ServerRoute},
         upstream::{
-            Body, Connection, Error, ErrorKind, Reply,
+            Body, Connection, Error, ErrorKind, Reply, SentFlag,
             client::{Client, may_be_mismatch, may_be_sse},
             duplex, messages,
         },
@@ -30,14 +30,14 @@ use daemon_base::{
     metrics::Stage,
     tasks::spawn_local,
 };
-use futures_util::future::OptionFuture;
 use http::StatusCode;
 use proto::{
     http1::FieldName,
     mcp::{self, Era},
+    replies::LossFound,
 };
 use proto_ledger::limit::Outcome;
-use std::{future::poll_fn, mem::take, pin::pin};
+use std::{future::poll_fn, mem::take, pin::pin, task::Poll};
 use tokio::{
     sync::{mpsc, watch},
     time::sleep_until,
@@ -51,10 +51,13 @@ pub enum Forwarded {
     Local(LocalReply),
     /// The gateway's 401, since the identity provider wants to see the caller again.
     SignInNeeded(LocalReply),
-    /// The call was cut, or its client has left, before the reply began.
+    /// The call was cut or cancelled, or its client has left, before the reply began.
     Interrupted(Ending),
     /// Nothing was executed, and the message has another route now.
     NotExecuted,
+    /// The server has rejected a tool call because it has lost the session. The client gets this
+    /// reply, since a tool call that was sent is not sent again.
+    SessionLost(LocalReply),
     /// Its client has cancelled it before it was sent.
     Cancelled,
 }
@@ -68,7 +71,8 @@ pub async fn forward(admitted: Admitted, recorder: Box<Recorder>) -> (Forwarded,
     let shared = decision.shared();
     let after = exchange.after_client();
     let mut cut = take(&mut exchange.progress.cut);
-    let mut may_have_arrived = false;
+    let mut cancellation = CancelWatch::default();
+    let may_have_arrived = SentFlag::default();
     let sent = {
         let mut sending = pin!(async {
             if let Some(permit) = exchange.recorder.permit_to_sync()
@@ -76,18 +80,29 @@ pub async fn forward(admitted: Admitted, recorder: Box<Recorder>) -> (Forwarded,
             {
                 return Err(error::AUDIT.reply(decision.id.as_deref()).into());
             }
-            if decision.path.may_be_asked || decision.path.is_translated {
-                apart(|| send_watched(&decision, &mut exchange, &mut may_have_arrived)).await
+            if decision.path.may_be_asked {
+                apart(|| send_while_asked(&decision, &mut exchange, &may_have_arrived)).await
             } else {
-                send(&decision, &mut exchange, &mut may_have_arrived).await
+                send(&decision, &mut exchange, &may_have_arrived).await
             }
         });
         let caller = &decision.caller;
-        let sending = poll_fn(|cx| cut.unless_cut(cx, shared, caller, sending.as_mut()));
+        let sending = poll_fn(
+            |cx| match cut.unless_cut(cx, shared, caller, sending.as_mut()) {
+                Poll::Ready(sent) => Poll::Ready(sent.map_err(Ending::Cut)),
+                Poll::Pending => match cancellation.poll(cx, &decision) {
+                    // Sent after its cancellation, it would run to its end.
+                    _ if cancellation.has_come() && !may_have_arrived.is_set() => {
+                        Poll::Ready(Ok(Err(Failure::Cancelled)))
+                    }
+                    ending => ending.map(Err),
+                },
+            },
+        );
         unless_abandoned(&decision.left, after, pin!(sending)).await
     };
     exchange.progress.cut = cut;
-    if may_have_arrived || matches!(sent, Some(Ok(Ok(_)))) {
+    if may_have_arrived.is_set() || matches!(sent, Some(Ok(Ok(_)))) {
         exchange.progress.state = CallState::Sent;
     }
     let took_ns = exchange.recorder.replied().saturating_sub(began_ns);
@@ -95,7 +110,7 @@ pub async fn forward(admitted: Admitted, recorder: Box<Recorder>) -> (Forwarded,
     let forwarded = match sent {
         Some(Ok(Ok(reply))) => Forwarded::Reply(reply),
         Some(Ok(Err(failure))) => settle(failure, &mut exchange),
-        Some(Err(cause)) => Forwarded::Interrupted(Ending::Cut(cause)),
+        Some(Err(ending)) => Forwarded::Interrupted(ending),
         None => Forwarded::Interrupted(exchange.leaving()),
     };
     (forwarded, exchange)
@@ -109,8 +124,15 @@ fn settle(failure: Failure, exchange: &mut Exchange) -> Forwarded {
         Failure::Cancelled => (Outcome::Unsent, Forwarded::Cancelled),
         Failure::Mismatch => (Outcome::Rejected, Forwarded::NotExecuted),
         Failure::Local(reply) => (Outcome::Unsent, Forwarded::Local(*reply)),
-        Failure::Server(error) if error.unsent && error.kind == ErrorKind::SessionGone => {
-            (Outcome::Unsent, Forwarded::NotExecuted)
+        Failure::Server(error) if error.kind == ErrorKind::SessionGone => {
+            let decision = &exchange.decision;
+            if decision.calls_tool && !error.unsent {
+                let reply =
+                    LocalReply::restarted(id.as_deref(), decision.era, LossFound::ByRejection);
+                (error.outcome(), Forwarded::SessionLost(reply))
+            } else {
+                (error.outcome(), Forwarded::NotExecuted)
+            }
         }
         Failure::Server(error)
             if error.kind == ErrorKind::NotConnected
@@ -124,6 +146,9 @@ fn settle(failure: Failure, exchange: &mut Exchange) -> Forwarded {
             let reply = error::SIGN_IN_NEEDED.not_in_your_name(&error, id.as_deref());
             exchange.recorder.explain(reply.label, &error.detail);
             (error.outcome(), Forwarded::SignInNeeded(reply))
+        }
+        Failure::Server(error) if !error.unsent && exchange.is_cancelled() => {
+            (error.outcome(), Forwarded::Interrupted(Ending::Cancelled))
         }
         Failure::Server(mut error) => {
             name_running_process(&mut error, &exchange.decision);
@@ -182,30 +207,28 @@ fn name_running_process(error: &mut Error, decision: &Decision) {
     }
 }
 
-/// Sends a request that its client can cancel here, or whose deadline moves while its user is asked something.
-async fn send_watched(
+/// Sends a request whose deadline moves while its user is asked something.
+async fn send_while_asked(
     decision: &Decision,
     exchange: &mut Exchange,
-    may_have_arrived: &mut bool,
+    may_have_arrived: &SentFlag,
 ) -> Result<Reply, Failure> {
     let mut deadline = exchange.progress.deadline;
-    let cancellation = OptionFuture::from(decision.cancellation());
-    let expiry = decision.path.may_be_asked.then_some(async {
+    let expiry = async {
         loop {
             sleep_until(deadline.into()).await;
             deadline = Box::pin(decision.extended_deadline()).await?;
         }
-    });
+    };
     let sent = tokio::select! {
         biased;
         sent = send(decision, exchange, may_have_arrived) => Some(sent),
-        Some(()) = cancellation => Some(Ok(cancelled())),
-        Some(None::<()>) = OptionFuture::from(expiry) => None,
+        None::<()> = expiry => None,
     };
     exchange.progress.deadline = deadline;
     let late = Error {
         kind: ErrorKind::Timeout,
-        unsent: !*may_have_arrived,
+        unsent: !may_have_arrived.is_set(),
         detail: String::new(),
     };
     sent.unwrap_or_else(|| {
@@ -217,22 +240,20 @@ async fn send_watched(
     })
 }
 
-/// A stream without a response is the reply to a request that was cancelled.
-fn cancelled() -> Reply {
-    let mut reply = Reply::new(Body::Channel(mpsc::channel(1).1));
-    reply
-        .headers
-        .insert(FieldName::ContentType, "text/event-stream");
-    reply
-}
-
 async fn send(
     decision: &Decision,
     exchange: &mut Exchange,
-    may_have_arrived: &mut bool,
+    may_have_arrived: &SentFlag,
 ) -> Result<Reply, Failure> {
     let worker = &decision.worker;
     let bounds = decision.bounds.arc();
+    let restarted = || {
+        LocalReply::restarted(
+            decision.id.as_deref(),
+            decision.era,
+            LossFound::BeforeSending,
+        )
+    };
     let first_call = &mut exchange.resources.first_call;
     let first_in = first_call.take_if(|slot| slot.begin_presumed_call());
     if let Some(slot) = first_call.take()
@@ -244,22 +265,16 @@ async fn send(
         })
         .await
     {
-        return Err(LocalReply::restarted(decision.id.as_deref(), decision.era).into());
+        return Err(restarted().into());
     }
     if decision.path.is_translated
         && decision.calls_tool
         && !decision.caller.is_member
         && (decision.session.iter()).any(|session| worker.shared.sessions.take_loss_of_era(session))
     {
-        return Err(LocalReply::restarted(decision.id.as_deref(), decision.era).into());
+        return Err(restarted().into());
     }
-    if let (Some(session), Some(id)) = (&decision.session, &decision.id)
-        && worker
-            .shared
-            .sessions
-            .cancellations
-            .has(session.key, id, decision.began_ns)
-    {
+    if decision.cancelled_ns().is_some() {
         return Err(Failure::Cancelled);
     }
     let upstreams = &worker.upstreams;
@@ -292,12 +307,18 @@ async fn send(
     let status = reply.status;
     if (may_be_mismatch(status)
         || decision.session.is_none() && decision.id.is_some() && may_be_sse(status))
-        && rarely(|| is_unexecuted(exchange, &connection, &mut reply)).await?
+        && rarely(|| needs_other_route(exchange, &connection, &mut reply)).await?
     {
         if let Some(slot) = first_in {
             slot.undo_presumed_call();
         }
-        return Err(Failure::Mismatch);
+        if decision.path.client.is_none() {
+            return Err(Failure::Mismatch);
+        }
+        return Err(Failure::Server(Error {
+            unsent: !may_have_arrived.is_set(),
+            ..Error::session_rejected(format!("the server answered {status}"))
+        }));
     }
     if connection.without_affinity().is_some() {
         exchange.resources.address = reply.body.address();
@@ -308,8 +329,8 @@ async fn send(
     Ok(reply)
 }
 
-/// Whether the server has rejected a request that may succeed when it is routed and decided again.
-async fn is_unexecuted(
+/// Whether the server has rejected a request for its session, its era or its headers.
+async fn needs_other_route(
     exchange: &Exchange,
     connection: &Connection,
     reply: &mut Reply,
@@ -371,7 +392,7 @@ async fn send_otherwise(
     decision: &Decision,
     exchange: &mut Exchange,
     outgoing: Option<Outgoing>,
-    may_have_arrived: &mut bool,
+    may_have_arrived: &SentFlag,
 ) -> Result<Reply, Failure> {
     let Decision {
         worker,
@@ -396,7 +417,7 @@ async fn send_otherwise(
             if !matches!(decision.task, TaskRole::None) {
                 exchange.resources.link = Some(ServerLink::Bridge(bridge.clone()));
             }
-            *may_have_arrived = true;
+            may_have_arrived.set();
             Ok(bridge.call(call, requester, access.context()).await?)
         }
         Outgoing::Answer(key, call) if decision.era == Era::Modern => {

@@ -12,7 +12,7 @@ use crate::{
     servers::{
         sessions::{Access, ConnectionOwner, ServerLink, ServerRoute, Session, Whereabouts},
         upstream::{
-            Call, Connection, Error, ErrorKind, Reply,
+            Call, Connection, Error, ErrorKind, Reply, SentFlag,
             client::{is_outage, may_be_sse},
             duplex,
             messages::Messages,
@@ -178,7 +178,7 @@ async fn at_server(
             access.upstreams,
             call,
             access.bounds,
-            &mut false,
+            &SentFlag::default(),
         )
         .await?;
     if reply.status != StatusCode::OK {

@@ -74,6 +74,7 @@ impl Passed<'_> {
             is_admin: false,
             is_for_totals: false,
             moved_session: None,
+            ended_session: None,
             server_news: None,
             lister: context.lister,
             client: context.connection.peer,

@@ -11,6 +11,7 @@ use std::{
         atomic::{AtomicU64, Ordering::Relaxed},
     },
 };
+use tokio::sync::Notify;
 
 /// A call's grant and server, and its name in the ledger.
 type Key = (GrantId, ServerName, Vec<u8>);
@@ -28,6 +29,7 @@ struct Entry {
     /// `None`: the ledger has not named it.
     tool: Option<String>,
     standing: CutStanding,
+    result: Arc<Notify>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,6 +46,7 @@ pub struct Registration {
     entries: Arc<DashMap<Key, Entry>>,
     key: Key,
     serial: u64,
+    result: Arc<Notify>,
 }
 
 fn key(claims: &Claims, name: &[u8]) -> Key {
@@ -62,11 +65,13 @@ impl DetachedCalls {
             entries: self.entries.clone(),
             key: key(claims, name),
             serial: self.serials.fetch_add(1, Relaxed),
+            result: Arc::default(),
         };
         let entry = Entry {
             serial: registration.serial,
             tool,
             standing: CutStanding::Uncut(0),
+            result: registration.result.clone(),
         };
         self.entries.insert(registration.key.clone(), entry);
         registration
@@ -78,6 +83,13 @@ impl DetachedCalls {
 
     pub(crate) fn tool_of(&self, claims: &Claims, name: &[u8]) -> Option<String> {
         self.entries.get(&key(claims, name))?.tool.clone()
+    }
+
+    /// Notes that a client has fetched a call's result through this node.
+    pub(crate) fn note_result(&self, claims: &Claims, name: &[u8]) {
+        if let Some(entry) = self.entries.get(&key(claims, name)) {
+            entry.result.notify_one();
+        }
     }
 
     /// Whether every call has been compared with this view, and no server's answer is awaited.
@@ -111,6 +123,11 @@ impl DetachedCalls {
 impl Registration {
     pub fn note(&self, standing: CutStanding) {
         self.change(|entry| entry.standing = standing);
+    }
+
+    /// Resolves after [`DetachedCalls::note_result`].
+    pub async fn result(&self) {
+        self.result.notified().await;
     }
 
     pub fn name_tool(&self, tool: &str) {

@@ -70,7 +70,7 @@ impl Sessions {
         let slot = self.slots.get(&owner.key(access)).map(|slot| slot.clone());
         match slot {
             Some(slot) => self.usable(&slot, access),
-            None if self.moved.may_have(owner, access) => None,
+            None if self.moved.may_have(owner) => None,
             None => self.reach(owner.location()?, access),
         }
     }

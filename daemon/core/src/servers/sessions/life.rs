@@ -3,7 +3,7 @@
 //! ```text
 //! Vacant ─► Listing ─► Open ◄─► Lost, or Displaced
 //!    └─────────────────►▲
-//! Doubtful ─────────────┘
+//! Doubtful ◄────────────┘
 //!
 //! From every phase, the client leads to Ended, and a server that drops sessions to Translated.
 //! ```
@@ -41,6 +41,8 @@ pub(super) enum Event {
     Checked,
     /// The node that holds it has written to the ledger, and is therefore not gone.
     NodeHeard,
+    /// Another node has announced that it has renewed the session.
+    MoveHeard,
     /// Its server no longer knows it, or its node is gone.
     Missed,
     MadeRoom,
@@ -61,7 +63,8 @@ impl Phase {
             (_, Opened) | (Doubtful, Checked) | (Lost, NodeHeard) => Open,
             (Doubtful | Listing | Open, Missed) => Lost,
             (Listing | Open, MadeRoom) => Displaced,
-            (_, Checked | NodeHeard | Missed | MadeRoom) => self,
+            (Open, MoveHeard) => Doubtful,
+            (_, Checked | NodeHeard | MoveHeard | Missed | MadeRoom) => self,
         }
     }
 
@@ -85,7 +88,7 @@ mod tests {
     use super::{Event::*, Phase::*, *};
 
     const LIVING: [Phase; 6] = [Vacant, Doubtful, Listing, Open, Lost, Displaced];
-    const NEWS: [Event; 4] = [Checked, NodeHeard, Missed, MadeRoom];
+    const NEWS: [Event; 5] = [Checked, NodeHeard, MoveHeard, Missed, MadeRoom];
 
     #[test]
     fn every_session_can_end_and_nothing_revives_it() {
@@ -112,6 +115,7 @@ mod tests {
 
     #[test]
     fn a_look_at_the_ledger_ends_a_doubt_but_undoes_no_loss() {
+        assert_eq!(Open.after(MoveHeard), Doubtful);
         assert_eq!(Doubtful.after(Checked), Open);
         assert_eq!(Doubtful.after(Missed).after(Checked), Lost);
         assert_eq!(Open.after(Missed).after(NodeHeard), Open);
@@ -120,7 +124,7 @@ mod tests {
     #[test]
     fn a_displaced_session_stays_so_until_it_has_another_connection() {
         let displaced = Open.after(MadeRoom);
-        assert_eq!(NEWS.map(|event| displaced.after(event)), [Displaced; 4]);
+        assert_eq!(NEWS.map(|event| displaced.after(event)), [Displaced; 5]);
         assert_eq!(displaced.after(Opened), Open);
     }
 }

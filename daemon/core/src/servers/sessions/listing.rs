@@ -12,17 +12,13 @@ use super::{
     slot::{HeldConnection, Slot, SlotState},
 };
 use crate::{
-    servers::upstream::{Context, bridge::Bridge, client::Client},
+    servers::upstream::{bridge::Bridge, client::Client},
     state::peers::Lister,
 };
-use daemon_base::{clock, lock};
-use futures_util::{StreamExt, stream};
+use daemon_base::clock;
 use proto::mcp::Era;
 use proto_ledger::id::NodeId;
-use std::{
-    sync::{Arc, Mutex},
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 use tokio::time::{sleep, timeout};
 
 /// How often, and after which pause, a connection is looked at whose lists are still under way.
@@ -32,9 +28,6 @@ const ADOPTION_PAUSE: Duration = Duration::from_millis(10);
 const HTTP_ADOPTION_WAIT: Duration = Duration::from_secs(1);
 /// How long a process outlasts its last lister, so that successive agents do not start one each.
 const PROCESS_GRACE: Duration = Duration::from_secs(5);
-/// How many abandoned sessions are ended at a time, and after which time the rest is given up.
-const ENDINGS_MAX: usize = 32;
-const ENDINGS_WAIT: Duration = Duration::from_secs(60);
 
 /// Which connection a session takes for its own.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -43,42 +36,6 @@ pub(super) enum Need {
     Suitable,
     /// Any that has only listed, because the server has declined a new one.
     Any,
-}
-
-/// The sessions at HTTP servers that nobody can reach any more, until a worker ends them.
-#[derive(Clone, Default)]
-pub(super) struct AbandonedSessions(Arc<Mutex<Vec<Client>>>);
-
-/// A session at an HTTP server that only this node knows. Dropping it abandons that.
-pub(super) struct UnrecordedSession {
-    client: Option<Client>,
-    abandoned: AbandonedSessions,
-}
-
-impl AbandonedSessions {
-    pub(super) fn add(&self, clients: impl IntoIterator<Item = Client>) {
-        lock(&self.0).extend(clients);
-    }
-
-    pub(super) fn guard(&self, client: &Client) -> Box<UnrecordedSession> {
-        Box::new(UnrecordedSession {
-            client: Some(client.clone()),
-            abandoned: self.clone(),
-        })
-    }
-}
-
-impl UnrecordedSession {
-    /// Keeps a drop from ending the session, and returns it.
-    pub(super) fn keep(mut self) -> Option<Client> {
-        self.client.take()
-    }
-}
-
-impl Drop for UnrecordedSession {
-    fn drop(&mut self) {
-        self.abandoned.add(self.client.take());
-    }
 }
 
 impl HeldConnection {
@@ -256,12 +213,9 @@ impl Sessions {
         let client = bridge.client.clone();
         if !client.connection.is_held() {
             self.occupancy.discount(&slot);
-            // It will be recorded as used, so another node that found it lost would tell the agent.
+            // The call that takes it over could not be sent again if its server had dropped it.
             let context = access.context();
-            if self.peers.are_possible()
-                && timeout(HTTP_ADOPTION_WAIT, Box::pin(client.is_broken(&context))).await
-                    == Ok(true)
-            {
+            if timeout(HTTP_ADOPTION_WAIT, Box::pin(client.is_broken(&context))).await == Ok(true) {
                 return None;
             }
         } else if client.era() == Era::Modern || lacks_answer(&bridge) {
@@ -313,21 +267,9 @@ impl Sessions {
         for slot in &self.slots {
             slot.state().held.take_if(|held| held.unrecorded.is_some());
         }
+        self.abandoned.add(self.shared.take_unresumable());
         for known in &self.profiles {
             self.abandoned.add(known.1.watches.stop_all());
         }
-    }
-
-    /// Returns a future that ends the abandoned sessions at their servers, if there are any.
-    pub(crate) fn end_abandoned(
-        &self,
-        context: Context,
-    ) -> Option<impl Future<Output = ()> + use<>> {
-        let clients = std::mem::take(&mut *lock(&self.abandoned.0));
-        (!clients.is_empty()).then_some(async move {
-            let ending = stream::iter(&clients)
-                .for_each_concurrent(ENDINGS_MAX, |client| client.close(&context));
-            let _ = timeout(ENDINGS_WAIT, ending).await;
-        })
     }
 }

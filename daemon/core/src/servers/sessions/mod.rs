@@ -3,6 +3,7 @@
 
 #![warn(clippy::wildcard_enum_match_arm)]
 
+mod abandoned;
 mod begun;
 mod cancellations;
 mod claims;
@@ -22,6 +23,7 @@ mod requests;
 mod retired;
 mod room;
 mod settings;
+mod shared;
 mod slot;
 mod tokens;
 mod watched;
@@ -145,8 +147,10 @@ pub enum ConnectionOwner<'a> {
     Session(&'a Session),
     /// A session at an endpoint for several servers, with its token. It has a connection to each server that it has called.
     Member(&'a Session, &'a [u8]),
-    /// The one that clients with this token and these capabilities share. Its key is made of the token, so that a node cannot
-    /// attract the requests, and with them the token, of a grant that it has never served.
+    /// The one that clients with this token and these capabilities share. Its key is made of the
+    /// token, so that a node cannot attract the requests, and with them the token, of a grant that
+    /// it has never served. For a person, the sign-in and the OAuth client take the place of the
+    /// token.
     Grant(&'a [u8], &'a Capabilities),
 }
 
@@ -252,8 +256,9 @@ pub struct Sessions {
     moved: moved::MovedSessions,
     unsent_news: news::UnsentNews,
     witnessed: witnessed::WitnessedSessions,
-    abandoned: listing::AbandonedSessions,
+    abandoned: abandoned::AbandonedSessions,
     begun: begun::BegunSessions,
+    shared: shared::SharedSessions,
     claim_turns: Arc<claims::Turns>,
     peers: Arc<Peers>,
     slots: DashMap<u64, Arc<Slot>, RandomState>,
@@ -278,6 +283,7 @@ impl Sessions {
             witnessed: Default::default(),
             abandoned: Default::default(),
             begun: Default::default(),
+            shared: Default::default(),
             claim_turns: Arc::default(),
             peers,
             slots: DashMap::default(),
@@ -339,7 +345,7 @@ impl Sessions {
             };
             let location = owner.location().cloned();
             let member = owner.session().filter(|_| location.is_none());
-            let mut state = if self.moved.may_have(owner, access) {
+            let mut state = if self.moved.may_have(owner) {
                 SlotState::doubtful(location)
             } else {
                 SlotState::new(location)
@@ -527,6 +533,7 @@ impl Sessions {
         });
         self.missed_schemas
             .retain(|_, at| clock::since(*at) < SCHEMA_PAUSE);
+        self.abandon_unused(&view.bounds);
         self.occupancy.sweep();
         self.listeners.retain(|_, streams| !streams.is_closed());
         self.claim_turns

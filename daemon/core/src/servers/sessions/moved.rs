@@ -1,20 +1,20 @@
 //! Tells the other nodes that a session at an HTTP server was renewed.
 //!
-//! A node usually finds that out from the server, which no longer knows the old session. But a
-//! replica that was only cut off comes back with it, and would go on serving whoever has not heard.
+//! The client's id still names the old session. A node that sent a tool call there would lose it,
+//! or reach a replica that was only cut off and has come back with the old state.
 //! A process has heard nothing from before its start, so it asks the ledger about older sessions.
 
-use super::{Access, ConnectionOwner, Sessions};
+use super::{ConnectionOwner, Sessions, id::Location, life::Event};
 use crate::state::peers::Preface;
 use arc_swap::ArcSwap;
 use daemon_base::clock;
 use std::collections::BTreeSet;
 
-/// Most renewed sessions that a node remembers without having served them.
-const UNSERVED_MAX: usize = 4_096;
+/// Most renewed sessions that a node remembers without a slot.
+const REMEMBERED_MAX: usize = 4_096;
 
 pub(super) struct MovedSessions {
-    /// The keys of renewed sessions for which this node has no slot.
+    /// The keys of renewed sessions. They outlast the slots, which an idle session loses.
     keys: ArcSwap<BTreeSet<u64>>,
     /// When this process began to listen, milliseconds since 1970.
     since_ms: u64,
@@ -32,21 +32,18 @@ impl Default for MovedSessions {
 impl MovedSessions {
     /// Whether the id of a session that has no slot here may be out of date.
     #[inline]
-    pub(super) fn may_have(&self, owner: ConnectionOwner<'_>, access: &Access<'_>) -> bool {
+    pub(super) fn may_have(&self, owner: ConnectionOwner<'_>) -> bool {
         let ConnectionOwner::Session(session) = owner else {
             return false;
         };
-        // A session can be given up on a living replica only where a name has several addresses.
-        let has_name = (access.server.http()).is_some_and(|target| target.name_tag().is_some());
-        has_name
-            && session.can_end()
+        matches!(session.location, Some(Location::Server(Some(_))))
             && (session.began_before(self.since_ms) || self.keys.load().contains(&session.key))
     }
 
     fn add(&self, key: u64) {
         self.keys.rcu(|keys| {
             // Keys are random, so the one that makes room is any one.
-            let kept = keys.iter().skip(keys.len() / UNSERVED_MAX);
+            let kept = keys.iter().skip(keys.len() / REMEMBERED_MAX);
             BTreeSet::from_iter(kept.copied().chain([key]))
         });
     }
@@ -54,6 +51,7 @@ impl MovedSessions {
 
 impl Sessions {
     pub(super) async fn announce_move(&self, key: u64) {
+        self.moved.add(key);
         self.announce(Preface {
             moved_session: Some(key),
             ..Preface::of_node()
@@ -63,13 +61,11 @@ impl Sessions {
 
     /// Acts on another node's announcement. Only the ledger says where the session is now.
     pub async fn hear_move(&self, key: u64) {
-        let slot = self.slots.get(&key).map(|slot| slot.clone());
-        match slot {
-            Some(slot) => {
-                let _turn = slot.turn.lock().await;
-                slot.read(&self.peers).await;
-            }
-            None => self.moved.add(key),
+        self.moved.add(key);
+        if let Some(slot) = self.slots.get(&key).map(|slot| slot.clone()) {
+            slot.state().note(Event::MoveHeard);
+            let _turn = slot.turn.lock().await;
+            slot.read(&self.peers).await;
         }
     }
 }

@@ -36,6 +36,17 @@ impl Sessions {
         }
     }
 
+    /// Has the other nodes cancel all that a session has sent, in the background.
+    pub(crate) fn announce_end(&self, session: u64) {
+        if self.peers.are_possible() {
+            let preface = Preface {
+                ended_session: Some(session),
+                ..Preface::of_node()
+            };
+            spawn(tell_others(self.peers.clone(), preface));
+        }
+    }
+
     /// Outdates the server's definitions on the other nodes, in the background.
     pub(crate) fn announce_change(&self, server: &ServerName) {
         if !self.peers.are_possible() || !self.unsent_news.insert(server.clone()) {

@@ -148,6 +148,9 @@ impl<'a> Opener<'a> {
         if let Some(client) = held.keep_at_server() {
             self.note_begun(&client);
         }
+        if let ServerLink::Bridge(bridge) = &held.link {
+            self.sessions.shared.note(self.slot, bridge);
+        }
         self.slot.state().hold(Some(held), Event::Opened);
         Some(Outcome::Continued)
     }
@@ -318,6 +321,9 @@ impl<'a> Opener<'a> {
                 || self.access.is_for_modern_client && !self.access.server.state.needs_session();
             let needs_stream = is_final && !is_common && client.has_state();
             let bridge = Bridge::start(greeted, is_common, changes.clone(), &self.context).await;
+            if !must_end {
+                self.sessions.shared.note(self.slot, &bridge);
+            }
             if needs_stream {
                 bridge.listen_for_call(&self.context).await;
             }
@@ -339,6 +345,7 @@ impl<'a> Opener<'a> {
     async fn take_over(&self, new: &mut Client) -> Outcome {
         let server = self.access.server;
         if let Some(Location::Node(_, Some(id))) = &self.former
+            && !self.slot.is_local
             && (self.usage != Usage::Unused || !self.only_lists())
             && new.connection.session_id().is_some_and(|new| new != id)
             && let Some(connection) = Connection::direct(server, Some(id.clone()))

@@ -1,10 +1,10 @@
 //! What this node knows and holds of one session or shared connection, and how it agrees with the ledger.
 
 use super::{
+    abandoned::UnrecordedSession,
     id::{Located, Location, SessionName, Usage},
     life::{Event, Phase},
     listers::Listers,
-    listing::UnrecordedSession,
     renewal::KnownSettings,
     tokens::TokenRecord,
 };
@@ -43,7 +43,7 @@ pub enum ServerLink {
 }
 
 impl ServerLink {
-    pub(super) fn connection(&self) -> &Connection {
+    pub fn connection(&self) -> &Connection {
         match self {
             Self::Direct(connection) => connection,
             Self::Bridge(bridge) => &bridge.client.connection,

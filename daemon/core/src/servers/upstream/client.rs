@@ -20,6 +20,7 @@ use super::{
     messages::{self, Messages},
     pages::{ListEnd, PAGES_MAX, PageFailure, follow},
 };
+use crate::servers::upstream::SentFlag;
 use daemon_base::{clock, net::fetch::retry_after, tasks::spawn_local, view::Server};
 use futures_util::future::Either;
 use http::StatusCode;
@@ -173,7 +174,7 @@ impl Client {
 
     /// Whether the server can remember something of this client.
     pub fn has_state(&self) -> bool {
-        self.connection.is_held() || self.connection.session_id().is_some()
+        self.connection.has_state()
     }
 
     /// Connects in whichever era the server speaks. A URL is asked `server/discover`, then `initialize`, then for the stream
@@ -405,7 +406,7 @@ impl Client {
                 &context.upstreams,
                 call,
                 &context.bounds,
-                &mut false,
+                &SentFlag::default(),
             )
             .await
     }
@@ -698,12 +699,19 @@ impl Client {
 
     /// Ends the session, at the server too.
     pub async fn close(&self, context: &Context) {
+        self.try_close(context).await;
+    }
+
+    /// Returns `false` if the server was down or busy, and so may still have the session.
+    pub async fn try_close(&self, context: &Context) -> bool {
         let headers = messages::headers(Some(self.version));
-        let _ = timeout(
-            self.wait.min(NOTICE_WAIT),
-            self.connection
-                .close(&context.upstreams, headers, &context.bounds),
-        )
-        .await;
+        let closing = self
+            .connection
+            .close(&context.upstreams, headers, &context.bounds);
+        match timeout(self.wait.min(NOTICE_WAIT), closing).await {
+            Ok(Ok(reply)) => !is_busy(reply.status) && !super::http::is_unavailable(reply.status),
+            Ok(Err(error)) => error.kind.is_of_credentials(),
+            Err(_) => false,
+        }
     }
 }

@@ -4,15 +4,18 @@ mod authorized;
 mod cookies;
 pub mod credentials;
 mod last_try;
+mod outage;
 mod probe;
 pub(super) mod redirect;
 mod replicas;
 mod restart;
 
+pub(super) use replicas::is_unavailable;
+
 pub(super) use cookies::cookies_of;
 
 use super::{Body, Call, Error, ErrorKind, Reply, Upstreams};
-use crate::auth::credentials::Credentials;
+use crate::{auth::credentials::Credentials, servers::upstream::SentFlag};
 use bytes::Bytes;
 use daemon_base::{
     bounds::Bounds,
@@ -61,7 +64,7 @@ pub async fn call(
     session: &SessionId,
     call: Call,
     bounds: &Bounds,
-    sent: &mut bool,
+    sent: &SentFlag,
 ) -> Result<Reply, Error> {
     let user = PoolUser::default();
     call_for(user, upstreams, target, session, call, bounds, sent).await
@@ -74,8 +77,24 @@ pub(super) async fn call_for(
     session: &SessionId,
     call: Call,
     bounds: &Bounds,
-    sent: &mut bool,
+    sent: &SentFlag,
 ) -> Result<Reply, Error> {
+    if let Some(test) = target
+        .observed
+        .outage_signs
+        .needed_test(|| outage::key(session))
+        && !is_safe_to_repeat(&call.body)
+    {
+        let doubted = outage::DoubtedCall {
+            call: &call,
+            user,
+            upstreams,
+            target,
+            session,
+            bounds,
+        };
+        rarely(|| doubted.test(test)).await?;
+    }
     let opens = call.expects.as_ref().is_some_and(|e| e.is_initialize);
     let request = request(Method::POST, call.headers, target);
     let mut sending = Sending::new(upstreams, target, request, call.deadline, bounds);
@@ -84,7 +103,9 @@ pub(super) async fn call_for(
         id: call.expects.as_ref().map(|reply| id_fingerprint(&reply.id)),
     };
     sending.join(session);
-    let reply = sending.send(None, call.body, sent).await?;
+    let outcome = sending.send(None, call.body, sent).await;
+    outage::note(target, session, &outcome);
+    let reply = outcome?;
     if opens && let Some(id) = reply.headers.get(FieldName::McpSessionId) {
         let text = cookies::with_id(id, target, sending.reached, &reply.headers);
         lock(&target.observed.session_losses).note_beginning(session_hash(&text));
@@ -106,10 +127,30 @@ pub async fn post(
     deadline: Option<std::time::Instant>,
     bounds: &Bounds,
 ) -> Result<Reply, Error> {
-    let request = request(Method::POST, Fields::default(), target);
-    let mut sending = Sending::new(upstreams, target, request, deadline, bounds);
-    sending.add_cookies(&endpoint.cookies);
-    sending.send(Some(&endpoint.path), body, &mut false).await
+    let send = async |body| {
+        let request = request(Method::POST, Fields::default(), target);
+        let mut sending = Sending::new(upstreams, target, request, deadline, bounds);
+        sending.add_cookies(&endpoint.cookies);
+        sending
+            .send(Some(&endpoint.path), body, &SentFlag::default())
+            .await
+    };
+    let session = Some(session_hash(
+        endpoint.path.query().unwrap_or(endpoint.path.path()),
+    ));
+    let signs = &target.observed.outage_signs;
+    if let Some(test) = signs.needed_test(|| session)
+        && deadline.is_some()
+        && !is_safe_to_repeat(&body)
+    {
+        outage::judge(send(outage::HARMLESS_NOTICE).await, target).await?;
+        signs.note_passed(test, session);
+    }
+    let outcome = send(body).await;
+    if outage::is_sign(&outcome) {
+        signs.note(session);
+    }
+    outcome
 }
 
 pub async fn stream(
@@ -122,7 +163,9 @@ pub async fn stream(
     let request = request(Method::GET, headers, target);
     let mut sending = Sending::new(upstreams, target, request, None, bounds);
     sending.join(session);
-    sending.send(None, Bytes::new(), &mut false).await
+    let outcome = sending.send(None, Bytes::new(), &SentFlag::default()).await;
+    outage::note(target, session, &outcome);
+    outcome
 }
 
 pub async fn close(
@@ -135,7 +178,7 @@ pub async fn close(
     let request = request(Method::DELETE, headers, target);
     let mut sending = Sending::new(upstreams, target, request, None, bounds);
     sending.join(session);
-    sending.send(None, Bytes::new(), &mut false).await
+    sending.send(None, Bytes::new(), &SentFlag::default()).await
 }
 
 fn request(method: Method, mut headers: Fields, target: &HttpTarget) -> RequestHead {
@@ -224,7 +267,7 @@ impl<'a> Sending<'a> {
 
     /// Sends the request once. `sent` tells a caller that stops waiting whether the server may have
     /// received any of it.
-    async fn attempt(&mut self, body: Bytes, must_be_new: bool, sent: &mut bool) -> Attempt {
+    async fn attempt(&mut self, body: Bytes, must_be_new: bool, sent: &SentFlag) -> Attempt {
         end_of_turn().await;
         // A stream has no id by which it could be told from a surplus reply to the connection's last request.
         let must_be_new = must_be_new || self.request.method == Method::GET;
@@ -238,7 +281,7 @@ impl<'a> Sending<'a> {
             Some(connection) => connection,
             None => rarely(|| self.connect(&body, must_be_new)).await?,
         };
-        *sent = true;
+        sent.set();
         connection.note_request(self.pool_request);
         self.reached = connection.address;
         let attempt = (connection.send(&mut self.request, body, self.deadline, self.bounds)).await;
@@ -261,7 +304,7 @@ impl<'a> Sending<'a> {
         &mut self,
         path: Option<&Uri>,
         body: Bytes,
-        sent: &mut bool,
+        sent: &SentFlag,
     ) -> Result<Reply, Error> {
         if let Some(credentials) = self.credentials.take() {
             return apart(|| authorized::send(self, credentials, path, body, sent)).await;
@@ -317,7 +360,7 @@ impl<'a> Sending<'a> {
             if matches!(&attempt, Err(error) if error.kind == HttpErrorKind::Stale)
                 && let Some(body) = repeatable()
             {
-                attempt = self.attempt(body, true, &mut false).await;
+                attempt = self.attempt(body, true, &SentFlag::default()).await;
             }
             if failovers < FAILOVERS_MAX
                 && !attempt
@@ -327,7 +370,7 @@ impl<'a> Sending<'a> {
                 && let Some(body) = repeatable()
             {
                 failovers += 1;
-                attempt = self.attempt(body, false, &mut false).await;
+                attempt = self.attempt(body, false, &SentFlag::default()).await;
                 continue;
             }
             let refusals = &target.observed.refusals;
@@ -369,7 +412,7 @@ impl<'a> Sending<'a> {
                 return Err(Error::unsent(ErrorKind::Redirect, why));
             };
             (request.uri, finds_path) = (hop.path, finds_path && hop.holds_for_all);
-            attempt = self.attempt(body, false, &mut false).await;
+            attempt = self.attempt(body, false, &SentFlag::default()).await;
         }
     }
 }

@@ -11,11 +11,13 @@ mod list_changes;
 pub mod messages;
 pub mod pages;
 mod profile;
+mod sent;
 mod sse;
 pub mod stdio;
 
 pub use list_changes::{DefinitionKeeper, EndedConnection, ListChanges};
 pub use profile::Profile;
+pub use sent::SentFlag;
 
 use crate::{auth::credentials::Credentials, servers::spawner::Spawner};
 use bytes::Bytes;
@@ -275,7 +277,13 @@ impl Connection {
         self.channel().is_some()
     }
 
-    /// The text with which any node reaches the session. It may hold secrets besides the server's id.
+    /// Whether the server can remember something of this connection's client.
+    pub fn has_state(&self) -> bool {
+        self.is_held() || self.session_id().is_some()
+    }
+
+    /// The text with which any node reaches the session. It may hold secrets besides the server's
+    /// id.
     pub fn session_id(&self) -> Option<&Arc<str>> {
         match self {
             Self::Http(_, id) => id.get(),
@@ -289,7 +297,7 @@ impl Connection {
         upstreams: &Upstreams,
         call: Call,
         bounds: &Bounds,
-        sent: &mut bool,
+        sent: &SentFlag,
     ) -> Result<Reply, Error> {
         self.call_for(PoolUser::default(), upstreams, call, bounds, sent)
             .await
@@ -303,18 +311,18 @@ impl Connection {
         upstreams: &Upstreams,
         call: Call,
         bounds: &Bounds,
-        sent: &mut bool,
+        sent: &SentFlag,
     ) -> Result<Reply, Error> {
         match self {
             Self::Http(target, session) => {
                 http::call_for(user, upstreams, target, session, call, bounds, sent).await
             }
             Self::Sse(session) => {
-                *sent = true;
+                sent.set();
                 apart(|| session.channel.post(call)).await
             }
             Self::Stdio(process) => {
-                *sent = true;
+                sent.set();
                 apart(|| process.channel.post(call)).await
             }
         }
@@ -413,8 +421,20 @@ impl Error {
     pub fn outcome(&self) -> Outcome {
         match self.unsent {
             true => Outcome::Unsent,
-            false if self.kind.is_of_credentials() => Outcome::Rejected,
+            false if self.kind.is_of_credentials() || self.kind == ErrorKind::SessionGone => {
+                Outcome::Rejected
+            }
             false => Outcome::Acted,
+        }
+    }
+
+    /// The server has got the request, and has answered that it does not know the session. That
+    /// is no proof that nothing has run: an ingress may have asked another replica first.
+    pub fn session_rejected(detail: impl Into<String>) -> Self {
+        Self {
+            kind: ErrorKind::SessionGone,
+            unsent: false,
+            detail: detail.into(),
         }
     }
 

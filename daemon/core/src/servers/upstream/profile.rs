@@ -50,7 +50,8 @@ pub struct Profile {
     /// Whether a command has answered `server/discover` as its first request.
     answers_discovery: Mutex<Option<bool>>,
     learned: Mutex<Option<Arc<Learned>>>,
-    probed: tokio::sync::Mutex<Option<Instant>>,
+    /// A doubt from before this time causes no probe.
+    probed_until: tokio::sync::Mutex<Option<Instant>>,
 }
 
 impl Profile {
@@ -195,10 +196,12 @@ impl Profile {
     /// `server/discover` is presumed to be Legacy instead. It may have only one session to give, so
     /// the caller's own finds out the rest.
     pub async fn probe(&self, server: &Server, context: &Context) {
-        let mut probed = self.probed.lock().await;
-        if probed.is_some_and(|at| clock::since(at) < PROBE_PAUSE) {
+        let doubted_at = clock::instant();
+        let mut probed_until = self.probed_until.lock().await;
+        if probed_until.is_some_and(|until| doubted_at < until) {
             return;
         }
+        let mut pause = PROBE_PAUSE;
         let presume = |status| !self.is_sse() && self.presume_legacy(false, Some(status));
         match Client::open_unless(server, None, Capabilities::default(), context, presume).await {
             Ok(greeted) => {
@@ -206,9 +209,13 @@ impl Profile {
                 greeted.client.close(context).await;
             }
             Err(error) => {
-                tracing::debug!(target: LOG, server = %server.name, detail = error.detail, "a server did not say what it speaks")
+                tracing::debug!(target: LOG, server = %server.name, detail = error.detail, "a server did not say what it speaks");
+                // The server may be down, and its first rejection after that must find the era.
+                if self.learned().is_none() {
+                    pause = Duration::ZERO;
+                }
             }
         }
-        *probed = Some(clock::instant());
+        *probed_until = Some(clock::instant() + pause);
     }
 }

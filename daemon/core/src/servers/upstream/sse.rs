@@ -15,7 +15,7 @@ use ::http::StatusCode;
 use bytes::Bytes;
 use daemon_base::{
     clock,
-    net::fetch::retry_after,
+    net::{fetch::retry_after, http_client::ADDRESS_PATIENCE},
     tasks::spawn_local,
     turns::ReadPace,
     view::{HttpTarget, Server, without_credentials},
@@ -62,7 +62,7 @@ impl SseSession {
     ) -> Result<Self, Error> {
         let patience = match target.is_sse() {
             true => server.timeout,
-            false => context.bounds.connect_timeout,
+            false => ADDRESS_PATIENCE.min(context.bounds.connect_timeout),
         };
         let secrets = server.rules.never_logged();
         let opened = timeout(patience, begin(target, &secrets, context)).await;
@@ -142,7 +142,7 @@ async fn begin(
 async fn busy(reply: Reply, target: &HttpTarget, secrets: &[Box<str>], context: &Context) -> Error {
     let (status, pause) = (reply.status, retry_after(&reply.headers));
     let mut messages = Messages::of(reply, context.bounds.reply_bytes, context.budget());
-    let body = timeout(context.bounds.connect_timeout, messages.response()).await;
+    let body = timeout(ADDRESS_PATIENCE, messages.response()).await;
     let body = body.ok().and_then(Result::ok).flatten().unwrap_or_default();
     let quoted = |reason: &str| without_credentials(reason, secrets, Some(target));
     Error {
@@ -215,7 +215,8 @@ impl Writer<'_> {
             }
         };
         if failure.kind == ErrorKind::SessionGone {
-            // Only its own 404 shows that a request was not executed and may be sent again, so the others get time for theirs.
+            // Only its own 404 shows that a request was rejected, so the others get time for
+            // theirs.
             let _ = timeout(LOST_WAIT, requests.count()).await;
             lines.close();
             while let Some(body) = lines.try_recv().ok().map(|line| line.begin()) {
@@ -254,9 +255,9 @@ impl Writer<'_> {
             match http::post(client, self.target, &self.endpoint, body, deadline, bounds).await {
                 Ok(reply) if reply.status.is_success() => return Ok(()),
                 Ok(reply) if matches!(reply.status, StatusCode::NOT_FOUND | StatusCode::GONE) => {
-                    // The server has not executed the message. The session ends first, so that the request is routed to a new one.
+                    // The session ends first, so that the next request is routed to a new one.
                     self.router.shut(UNKNOWN_SESSION);
-                    let lost = || Error::unsent(ErrorKind::SessionGone, UNKNOWN_SESSION);
+                    let lost = || Error::session_rejected(UNKNOWN_SESSION);
                     if let Some(id) = request {
                         self.router.fail(id, lost());
                     }
@@ -271,7 +272,7 @@ impl Writer<'_> {
                 Ok(reply) => Error::broken(format!("it answered the POST with {}", reply.status)),
                 Err(error)
                     if error.unsent
-                        && error.kind != ErrorKind::Redirect
+                        && !matches!(error.kind, ErrorKind::Redirect | ErrorKind::Busy { .. })
                         && !error.kind.is_of_credentials() =>
                 {
                     line.not_written();

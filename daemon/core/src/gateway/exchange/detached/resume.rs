@@ -7,8 +7,8 @@
 use super::stored::{self, PREFIX, StoredCall, deletion, node_of, prefix_of};
 use crate::{
     gateway::request::{
-        cut::wake_for_cuts,
         state::{SharedState, Worker},
+        wakers::wake_requests,
     },
     servers::{sessions::CutStanding, upstream::Upstreams},
 };
@@ -35,7 +35,7 @@ pub fn resume_calls(shared: Arc<SharedState>) -> LocalBoxFuture<'static, ()> {
     };
     let worker = Worker::new(shared.clone(), upstreams);
     Box::pin(async move {
-        tokio::join!(wake_for_cuts(shared), run(&worker));
+        tokio::join!(wake_requests(shared), run(&worker));
     })
 }
 

@@ -233,6 +233,7 @@ impl StoredCall {
             worker: worker.clone(),
             is_responsible: is_own && self.is_responsible,
             is_refused: false,
+            polled: None,
             client: Client::new(connection, version, server),
             context: Context {
                 upstreams: worker.upstreams.clone(),

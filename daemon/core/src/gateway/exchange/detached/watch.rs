@@ -1,6 +1,6 @@
 //! Watches one call that runs without a request, and cancels it at a cut.
 
-use super::LOG;
+use super::{LOG, polled::PolledCall};
 use crate::{
     gateway::request::{
         access::Caller,
@@ -18,6 +18,7 @@ use daemon_base::{
     drain::{Drain, Phase},
     permit::Permit,
 };
+use futures_util::future::OptionFuture;
 use proto::{
     audit::Record,
     mcp::{self, Era},
@@ -62,6 +63,8 @@ pub(super) struct DetachedCall {
     pub registration: Registration,
     /// That of the request which has begun the call or asked for its state. The latter has no tool.
     pub record: Record,
+    /// `None`: it is a task, or another process has sent it.
+    pub polled: Option<PolledCall>,
     pub _permits: (Permit, Permit),
 }
 
@@ -88,6 +91,7 @@ impl DetachedCall {
                     waits_for_cut = true;
                 }
                 Some((Ending::Cut(cause), Duty::Cancel)) => {
+                    self.polled.iter_mut().for_each(PolledCall::free_places);
                     if waits_for_cut {
                         pause = LOOK_PAUSE_FIRST / 2;
                     }
@@ -105,7 +109,7 @@ impl DetachedCall {
 
     /// Waits for the pause to end, or for a cut before that, and returns what ends the call then.
     async fn next_look(
-        &self,
+        &mut self,
         pause: Duration,
         waits_for_cut: bool,
         until: Instant,
@@ -124,8 +128,13 @@ impl DetachedCall {
             });
             polled
         });
+        let pause = (self.polled.as_mut()).map_or(pause, |polled| polled.next_pause(pause));
+        let is_polled = self.polled.is_some();
+        let cancellation = OptionFuture::from(self.polled.as_mut().map(PolledCall::cancellation));
         tokio::select! {
             _ = cut, if waits_for_cut => {}
+            Some(()) = cancellation => return Some(Ending::Cancelled),
+            () = self.registration.result(), if is_polled => return Some(Ending::Replied),
             () = sleep(pause) => {}
             () = Drain::reached(&mut phases, Phase::Stopping) => return Some(Ending::Closed),
         }

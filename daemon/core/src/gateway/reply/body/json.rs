@@ -4,7 +4,7 @@
 use super::{Recipient, ResponseBody};
 use crate::{
     gateway::{
-        exchange::{AfterClient, Exchange},
+        exchange::{AfterClient, CancelWatch, Exchange},
         reply::{
             inspect::{self, ReadAside},
             scanned::PendingScan,
@@ -67,6 +67,7 @@ pub struct Passing {
     pub has_begun: bool,
     /// For transports without a timer of their own.
     timer: DeadlineTimer,
+    cancellation: CancelWatch,
 }
 
 /// What a long reply waits for, beside its server.
@@ -107,6 +108,7 @@ impl JsonBody {
                 }
                 return Poll::Ready(piece.map(Ok));
             }
+            Ok(Err(_)) if passing.exchange.is_cancelled() => Ending::Cancelled,
             Ok(Err(detail)) => {
                 let recorder = &passing.exchange.recorder;
                 tracing::info!(target: LOG, request = %recorder.request(), detail, "a reply was cut");
@@ -166,6 +168,7 @@ impl Passing {
             was_counted: false,
             has_begun: false,
             timer: DeadlineTimer::default(),
+            cancellation: CancelWatch::default(),
         }
     }
 
@@ -211,6 +214,9 @@ impl Passing {
         }
         if self.pause.is_some() {
             return Poll::Pending;
+        }
+        if let Poll::Ready(ending) = self.cancellation.poll(cx, &self.exchange.decision) {
+            return Poll::Ready(Err(ending));
         }
         let deadline = self.exchange.progress.deadline;
         ready!(self.body.poll_deadline(cx, deadline, &mut self.timer));

@@ -29,8 +29,9 @@ pub(super) const UNSCANNED: &str =
 pub(super) enum End {
     Complete,
     Left,
-    /// The client has cancelled the call with a message of its own. The protocol has no reply to that.
-    Cancelled,
+    /// The client has cancelled the call with a message of its own. The protocol has no reply to
+    /// that.
+    Cancelled(Ending),
     /// The gateway ends the stream, and gives its client this reason.
     Closed(&'static str),
     Cut(CutCause),
@@ -75,11 +76,11 @@ impl End {
             Self::Left => (exchange.leaving(), None),
             Self::Complete => (Ending::Replied, None),
             Self::Closed(why) if has_events => (Ending::Replied, error(why)),
-            Self::Cancelled | Self::Closed(_) | Self::Cut(_) if !is_awaited => {
+            Self::Cancelled(_) | Self::Closed(_) | Self::Cut(_) if !is_awaited => {
                 (Ending::Replied, None)
             }
-            Self::Cancelled if decision.path.is_translated => (Ending::Abandoned, None),
-            Self::Cancelled => (Ending::ClientLeft, None),
+            Self::Cancelled(ending) => (ending, None),
+            Self::Broken(..) if exchange.is_cancelled() => (Ending::Cancelled, None),
             Self::Cut(cause) => {
                 let reply = exchange.cut_reply(cause);
                 (Ending::Cut(cause), Some(reply.body.into()))

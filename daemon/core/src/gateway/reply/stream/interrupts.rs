@@ -1,15 +1,15 @@
 //! What can happen to a stream beside the arrival of its server's bytes.
 
 use super::KEEP_ALIVE;
-use crate::gateway::{exchange::Exchange, request::state::EventSender};
+use crate::gateway::{
+    exchange::{CancelWatch, Decision, Exchange},
+    request::{life::Ending, state::EventSender},
+};
 use daemon_base::{
     clock,
     drain::{Drain, Phase},
 };
-use futures_util::{
-    FutureExt,
-    future::{LocalBoxFuture, OptionFuture},
-};
+use std::{future::poll_fn, rc::Rc};
 use tokio::{
     sync::watch,
     time::{Instant, Interval, MissedTickBehavior, interval_at, sleep_until},
@@ -17,7 +17,7 @@ use tokio::{
 
 pub(super) enum Interrupt {
     Left,
-    Cancelled,
+    Cancelled(Ending),
     Deadline,
     Drained,
     NewView,
@@ -33,8 +33,8 @@ pub(super) struct Interrupts {
     last_phase: Phase,
     views: watch::Receiver<u64>,
     keep_alive: Interval,
-    /// Resolves when the client cancels a translated request.
-    cancellation: Option<LocalBoxFuture<'static, ()>>,
+    decision: Rc<Decision>,
+    cancellation: CancelWatch,
 }
 
 impl Interrupts {
@@ -54,7 +54,8 @@ impl Interrupts {
             last_phase: exchange.last_phase(),
             views,
             keep_alive,
-            cancellation: decision.cancellation().map(FutureExt::boxed_local),
+            decision: decision.clone(),
+            cancellation: CancelWatch::default(),
         }
     }
 
@@ -79,7 +80,7 @@ impl Interrupts {
         tokio::select! {
             biased;
             () = left => Interrupt::Left,
-            Some(()) = OptionFuture::from(self.cancellation.as_mut()) => Interrupt::Cancelled,
+            ending = poll_fn(|cx| self.cancellation.poll(cx, &self.decision)) => Interrupt::Cancelled(ending),
             () = sleep_until(self.deadline) => Interrupt::Deadline,
             () = Drain::reached(phases, self.last_phase) => Interrupt::Drained,
             Ok(()) = self.views.changed() => Interrupt::NewView,

@@ -46,7 +46,7 @@ impl Recorder {
         match ending {
             Ending::Replied => self.complete(),
             Ending::Delivered => {}
-            Ending::ClientLeft | Ending::Abandoned => self.client_left(),
+            Ending::ClientLeft | Ending::Abandoned | Ending::Cancelled => self.client_left(),
             Ending::Unread => {
                 self.record.decision = "error";
                 self.record.side = Some("downstream");

@@ -25,6 +25,7 @@ use proto::{
         loose::{self, LooseReply},
     },
 };
+use proto_ledger::limit::Outcome;
 use serde_json::json;
 use std::{
     cell::RefCell,
@@ -109,7 +110,7 @@ pub(super) async fn run(
                 let _ = Box::pin(bridge.confirm(&context)).await;
             }
         }
-        (Err(Stop::Failed(error)), Some(responder)) if error.unsent => {
+        (Err(Stop::Failed(error)), Some(responder)) if error.outcome() != Outcome::Acted => {
             drop(call);
             responder.fail(error).await;
         }
@@ -136,6 +137,7 @@ impl Drop for BridgedCall {
 impl BridgedCall {
     /// Tells the server to stop. It may work on, so the call stays under way for a while.
     async fn cancel(self) {
+        let grace = sleep(CANCEL_GRACE);
         let client = &self.bridge.client;
         if client.era() == Era::Legacy || client.connection.is_held() {
             let notice = cancel(self.id.as_bytes(), "cancelled");
@@ -144,12 +146,15 @@ impl BridgedCall {
         let (bridge, context) = (self.bridge.clone(), self.context.clone());
         let timeout = self.began + self.call.timeout;
         spawn_local(async move { bridge.retire_if_silent(timeout, &context).await });
-        sleep(CANCEL_GRACE).await;
+        grace.await;
     }
 
     /// The status and the response for the client.
     async fn respond(&mut self) -> Result<(StatusCode, Vec<u8>), Stop> {
         let server_era = self.bridge.client.era();
+        if self.requester.method == "tools/call" {
+            self.bridge.prepare_tool_call(&self.context).await?;
+        }
         if bridge::may_ask(&self.requester.method) {
             self.bridge.listen_for_call(&self.context).await;
         }

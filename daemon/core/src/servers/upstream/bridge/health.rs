@@ -15,14 +15,18 @@ use tokio::time::timeout;
 const TEST_PAUSE: Duration = Duration::from_secs(2);
 /// A server that takes longer than this to decline is busy, not broken.
 const TEST_WAIT: Duration = Duration::from_secs(2);
+/// A session without state is tested before a tool call if it has been idle for so long.
+const IDLE_UNTESTED: Duration = Duration::from_secs(10);
 /// A process that answers no ping for so long after a call's timeout is replaced.
 const SILENCE_MAX: Duration = Duration::from_secs(20);
 
 pub(super) struct Health(Mutex<Doubts>);
 
-/// Both are `None` once the connection has served a request.
-#[derive(Default)]
+/// `tested` and `overdue` are `None` once the connection has served a request.
 struct Doubts {
+    /// When the connection was opened or has last served a request.
+    served: Instant,
+    has_called_tool: bool,
     /// When the connection was opened or last tested.
     tested: Option<Instant>,
     /// The timeout of a call that got no response, while the ping that followed has none either.
@@ -32,6 +36,8 @@ struct Doubts {
 impl Default for Health {
     fn default() -> Self {
         Self(Mutex::new(Doubts {
+            served: clock::instant(),
+            has_called_tool: false,
             tested: Some(clock::instant()),
             overdue: None,
         }))
@@ -43,12 +49,30 @@ impl Bridge {
     pub(super) fn is_doubtful(&self, status: StatusCode, kind: Option<Kind>) -> bool {
         match kind {
             Some(Kind::Result) if status.is_success() => {
-                *lock(&self.health.0) = Doubts::default();
+                let mut doubts = lock(&self.health.0);
+                doubts.served = clock::instant();
+                doubts.tested = None;
+                doubts.overdue = None;
                 false
             }
             Some(Kind::Error(-32602 | -32601)) if status.is_success() => false,
             _ => !is_busy(status),
         }
+    }
+
+    /// Tests an idle session that no client would miss, because all grants share it or no tool was
+    /// called in it. A tool call that met the loss could not be sent again, whereas a failed test
+    /// lets the call go to a new session.
+    pub(super) async fn prepare_tool_call(&self, context: &Context) -> Result<(), Error> {
+        let may_have_expired = {
+            let mut doubts = lock(&self.health.0);
+            let is_first = !std::mem::replace(&mut doubts.has_called_tool, true);
+            (is_first || self.is_common) && clock::since(doubts.served) >= IDLE_UNTESTED
+        };
+        if may_have_expired && self.client.connection.session_id().is_some() {
+            Box::pin(self.confirm(context)).await?;
+        }
+        Ok(())
     }
 
     /// Whether a call has timed out, and the server has answered nothing since.

@@ -2,7 +2,7 @@
 
 use super::Bridge;
 use crate::servers::upstream::{
-    Call, Context, Error, ErrorKind, Reply,
+    Call, Context, Error, ErrorKind, Reply, SentFlag,
     client::may_be_mismatch,
     messages::{self, Messages},
 };
@@ -60,14 +60,18 @@ impl<'a> Replies<'a> {
         bridge: &'a Bridge,
         context: &'a Context,
     ) -> Result<Self, Error> {
-        let reply = bridge.client.send(call, context).await?;
+        let was_sent = SentFlag::default();
+        let (user, upstreams) = (context.pool_user(), &context.upstreams);
+        let reply = (bridge.client.connection)
+            .call_for(user, upstreams, call, &context.bounds, &was_sent)
+            .await?;
         let status = reply.status;
         if may_be_mismatch(status) && Box::pin(bridge.client.is_lost(&reply, context)).await {
             bridge.release();
-            return Err(Error::unsent(
-                ErrorKind::SessionGone,
-                format!("the server answered {status}"),
-            ));
+            return Err(Error {
+                unsent: !was_sent.is_set(),
+                ..Error::session_rejected(format!("the server answered {status}"))
+            });
         }
         Ok(Self {
             status,

@@ -60,6 +60,16 @@ impl WaitingCalls {
         }
     }
 
+    /// Cancels every request of this session that is in flight here.
+    pub fn cancel_all(&self, session: u64) {
+        // Dropping a sender does not end the wait for it.
+        let keys = self.cancellable.iter().map(|call| call.key().clone());
+        let keys: Vec<_> = keys.filter(|(owner, _)| *owner == session).collect();
+        for (_, call) in keys.iter().filter_map(|key| self.cancellable.remove(key)) {
+            let _ = call.send(());
+        }
+    }
+
     /// The call waits from now on, not only from the first poll.
     pub fn answer_to(&self, key: u128) -> impl Future<Output = Answer> {
         wait(&self.questions, key)

@@ -3,7 +3,7 @@
 use super::{Sending, credentials::warn};
 use crate::{
     auth::credentials::{Challenge, Credentials, Problem, Rejection},
-    servers::upstream::{Body, Error, ErrorKind, Reply},
+    servers::upstream::{Body, Error, ErrorKind, Reply, SentFlag},
 };
 use bytes::Bytes;
 use daemon_base::view::HttpTarget;
@@ -48,7 +48,7 @@ pub(super) async fn send(
     credentials: &Arc<Credentials>,
     path: Option<&Uri>,
     body: Bytes,
-    sent: &mut bool,
+    sent: &SentFlag,
 ) -> Result<Reply, Error> {
     let (target, deadline) = (sending.target, sending.deadline);
     let late = || Problem::Failed("no credential came in time".into());

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use daemon_base::{
     bounds::Bounds,
     clock,
-    net::http_client::{Destinations, HttpClient, HttpError, HttpErrorKind},
+    net::http_client::{ADDRESS_PATIENCE, Destinations, HttpClient, HttpError, HttpErrorKind},
     view::{AddressFault, HttpTarget},
 };
 use futures_util::FutureExt as _;
@@ -81,15 +81,16 @@ impl Probe {
     async fn exchange(&mut self) -> Result<(u64, Attempt), HttpError> {
         let destinations = Destinations {
             addresses: &[self.address],
-            patience: None,
+            patience: Some(ADDRESS_PATIENCE),
         };
         let bounds = &self.bounds;
-        let deadline = clock::tokio_instant() + 2 * bounds.connect_timeout;
+        let patience = ADDRESS_PATIENCE.min(bounds.connect_timeout);
+        let deadline = clock::tokio_instant() + 2 * patience;
         let connection = (self.client)
             .open(&self.target.pool, destinations, deadline, bounds)
             .await?;
         let began_ms = clock::boot_ms();
-        let deadline = clock::tokio_instant() + bounds.connect_timeout;
+        let deadline = clock::tokio_instant() + patience;
         let mut attempt = (connection.send(
             &mut self.request,
             Bytes::from_static(PING),

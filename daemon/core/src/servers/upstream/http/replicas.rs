@@ -14,7 +14,9 @@ use daemon_base::{
     clock,
     net::{
         fetch::retry_after,
-        http_client::{Destinations, HttpError, HttpErrorKind, PooledConnection, look_up},
+        http_client::{
+            ADDRESS_PATIENCE, Destinations, HttpError, HttpErrorKind, PooledConnection, look_up,
+        },
     },
     tasks::{spawn, spawn_local},
     view::{Address, AddressFault, AddressPin, Addresses, HttpTarget},
@@ -106,7 +108,13 @@ impl<'a> Sending<'a> {
             });
             let connected = match idle {
                 Some(connection) => Ok(connection),
-                None => self.reach(&addresses, None).await,
+                None => {
+                    let is_untried = |own: &Address| {
+                        !tried.contains(&own.socket) && !addresses.contains(&own.socket)
+                    };
+                    let has_other = self.addresses().table().in_use().any(is_untried);
+                    (self.reach(&addresses, has_other.then_some(ADDRESS_PATIENCE))).await
+                }
             };
             match connected {
                 Err(error) if is_of_address(&error) => failure = Some(error),
@@ -206,8 +214,13 @@ impl<'a> Sending<'a> {
         {
             return Ok(idle);
         }
-        let is_brief = may_be_gone && !pin.is_strict && table.has_other_than(pin.address);
-        (self.reach(&[pin.address], is_brief.then_some(SECOND_CHANCE))).await
+        let has_other = !pin.is_strict && table.has_other_than(pin.address);
+        let patience = if may_be_gone {
+            SECOND_CHANCE
+        } else {
+            ADDRESS_PATIENCE
+        };
+        (self.reach(&[pin.address], has_other.then_some(patience))).await
     }
 
     /// Opens a connection to the first of these that accepts one, and notes who has not.
@@ -318,9 +331,11 @@ fn is_of_address(error: &HttpError) -> bool {
     matches!(error.kind, Connect | Forbidden | Silent)
 }
 
-/// Any other error, 500 among them, may be that of one tool or of one request.
-fn is_unavailable(status: StatusCode) -> bool {
-    matches!(status.as_u16(), 502..=504)
+/// Whether a proxy says by this status that it cannot reach the server. Cloudflare has statuses of
+/// its own for that. Any other error, 500 among them, may be that of one tool or of one request.
+#[inline]
+pub fn is_unavailable(status: StatusCode) -> bool {
+    matches!(status.as_u16(), 502..=504 | 520..=530)
 }
 
 /// Whether an attempt shows that its address works.

@@ -1,6 +1,7 @@
 //! Waits for a server that cannot be reached, and so has certainly received nothing.
 
 use super::{Attempt, Sending};
+use crate::servers::upstream::SentFlag;
 use bytes::Bytes;
 use daemon_base::{
     clock,
@@ -19,7 +20,7 @@ pub(super) async fn outlast(
     sending: &mut Sending<'_>,
     mut attempt: Attempt,
     body: Option<&Bytes>,
-    sent: &mut bool,
+    sent: &SentFlag,
 ) -> Attempt {
     let target = sending.target;
     // A server's first reply always comes this way, because its path is not known before.

@@ -1,0 +1,118 @@
+//! The sessions that this node has opened at HTTP servers for clients that share them.
+//!
+//! No client can end such a session, so the node must. The session outlasts its bridge, because an
+//! agent that returns after a pause expects its state, and the next bridge takes the session over.
+//! It is ended once nobody can come back to it: the ledger has forgotten it after
+//! `bounds.session_life`, another session has replaced it, or it never had any state.
+
+use super::{
+    Sessions, Slot,
+    id::{Located, Location},
+};
+use crate::servers::upstream::{bridge::Bridge, client::Client};
+use daemon_base::{bounds::Bounds, clock, lock, tasks::spawn};
+use proto_ledger::location::LocationKey;
+use std::{
+    sync::{Arc, Mutex, Weak},
+    time::Instant,
+};
+
+/// Beyond so many, the oldest sessions without a bridge are ended early.
+const SESSIONS_MAX: usize = 16_384;
+
+/// The oldest comes first.
+#[derive(Default)]
+pub(super) struct SharedSessions(Mutex<Vec<SharedSession>>);
+
+struct SharedSession {
+    key: LocationKey,
+    client: Client,
+    /// It lives for as long as it takes calls or has some.
+    bridge: Weak<Bridge>,
+    bridge_seen: Instant,
+    prospect: Prospect,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Prospect {
+    /// The ledger leads its clients back to it.
+    Resumable,
+    /// It is replaced, or only this node knows it.
+    EndsWithBridge,
+}
+
+impl SharedSessions {
+    /// Notes the bridge that the slot has from now on.
+    pub(super) fn note(&self, slot: &Slot, bridge: &Arc<Bridge>) {
+        let Some(id) = bridge.client.connection.session_id() else {
+            return;
+        };
+        let mut sessions = lock(&self.0);
+        sessions.retain_mut(|earlier| {
+            if earlier.key != slot.key {
+                return true;
+            }
+            earlier.prospect = Prospect::EndsWithBridge;
+            earlier.client.connection.session_id() != Some(id)
+        });
+        sessions.push(SharedSession {
+            key: slot.key,
+            client: bridge.client.clone(),
+            bridge: Arc::downgrade(bridge),
+            bridge_seen: clock::instant(),
+            prospect: if slot.is_local {
+                Prospect::EndsWithBridge
+            } else {
+                Prospect::Resumable
+            },
+        });
+    }
+
+    /// Takes the sessions that no other process can go on with, because this one stops.
+    pub(super) fn take_unresumable(&self) -> Vec<Client> {
+        let mut sessions = lock(&self.0);
+        let ending =
+            sessions.extract_if(.., |session| session.prospect == Prospect::EndsWithBridge);
+        ending.map(|session| session.client).collect()
+    }
+}
+
+impl Sessions {
+    /// Abandons the shared sessions to which nobody can come back.
+    pub(super) fn abandon_unused(&self, bounds: &Bounds) {
+        let now = clock::instant();
+        let mut sessions = lock(&self.shared.0);
+        let mut surplus = sessions.len().saturating_sub(SESSIONS_MAX);
+        let unused = sessions.extract_if(.., |session| {
+            if session.bridge.strong_count() > 0 {
+                session.bridge_seen = now;
+                return false;
+            }
+            let is_surplus = surplus > 0;
+            surplus = surplus.saturating_sub(1);
+            is_surplus
+                || session.prospect == Prospect::EndsWithBridge
+                || now >= session.bridge_seen + bounds.session_life
+        });
+        for session in unused {
+            let peers = self.peers.clone();
+            let abandoned = self.abandoned.clone();
+            spawn(async move {
+                // Without the ledger's answer, it may be a session that another node has taken
+                // over.
+                let Some(record) = peers.try_location(session.key).await else {
+                    return;
+                };
+                let located = record.and_then(|record| Located::decode(&record));
+                let is_taken_over = matches!(
+                    located.map(|located| located.location),
+                    Some(Location::Node(node, id))
+                        if node != peers.own() && id.as_ref() == session.client.connection.session_id()
+                );
+                if !is_taken_over {
+                    abandoned.add([session.client]);
+                }
+            });
+        }
+    }
+}
