@@ -1,5 +1,6 @@
 //! `tollgate-loadtest compare`: whether two results differ by more than their rounds differ among themselves.
 
+mod regression;
 mod stats;
 
 use crate::{
@@ -13,10 +14,11 @@ use crate::{
     },
     result::Round,
 };
+use regression::Better;
 use serde::Serialize;
 use serde_json::json;
 use stats::Ratio;
-use std::path::PathBuf;
+use std::{path::PathBuf, process::ExitCode};
 
 /// Rounds from which on an interval is worth believing without a word of caution.
 const ROUNDS_GOOD: usize = 6;
@@ -25,6 +27,7 @@ const ROUNDS_GOOD: usize = 6;
 ///
 /// Examples:
 ///   tollgate-loadtest compare a.json b.json
+///   tollgate-loadtest compare before.json after.json --max-regression 10%
 ///   tollgate-loadtest compare a1.json a2.json a3.json --with b1.json b2.json b3.json
 ///
 /// Rounds that alternated (A, B, A, B or A, B, B, A) are compared in pairs, which removes the
@@ -42,6 +45,10 @@ pub struct Args {
     /// Confidence of the intervals, percent, 50 to 99.9
     #[arg(long, default_value_t = 95.0, value_name = "PERCENT")]
     pub confidence: f64,
+    /// Exit with 1 if B is worse than A by more than this, e.g. 10%, in its rate, its failures or a
+    /// latency. A figure counts only if its whole interval says so
+    #[arg(long, value_name = "PERCENT", value_parser = regression::tolerance)]
+    pub max_regression: Option<f64>,
     /// JSON instead of a table
     #[arg(long)]
     pub json: bool,
@@ -57,6 +64,12 @@ pub struct Comparison {
     /// What a reader must know before believing it.
     pub warnings: Vec<String>,
     pub figures: Vec<Figure>,
+    /// With `--max-regression`, the names of the figures that exceed it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub regressions: Option<Vec<String>>,
+    /// The good replies of the round that has fewest.
+    #[serde(skip)]
+    replies_min: u64,
 }
 
 #[derive(Debug, Serialize)]
@@ -75,13 +88,16 @@ pub struct Figure {
     /// How its values are written.
     #[serde(skip)]
     show: Show,
+    /// The factor by which B is at least worse than A.
+    #[serde(skip)]
+    worse_by: Option<f64>,
 }
 
-/// Prints the comparison.
+/// Prints the comparison. The exit status is 1 after a regression.
 ///
 /// # Errors
 /// A sentence: a file cannot be read, or there is nothing to compare.
-pub fn run(args: &Args) -> Result<(), String> {
+pub fn run(args: &Args) -> Result<ExitCode, String> {
     if !(50.0..=99.9).contains(&args.confidence) {
         return Err("--confidence is a percentage from 50 to 99.9".into());
     }
@@ -95,14 +111,19 @@ pub fn run(args: &Args) -> Result<(), String> {
         files => files,
     };
     let (a, b) = (report::read(a)?, report::read(b)?);
-    let found = compare(&a, &b, args.confidence / 100.0)?;
+    let mut found = compare(&a, &b, args.confidence / 100.0)?;
+    if let Some(tolerance) = args.max_regression {
+        found.regressions = Some(regression::beyond(tolerance, &found)?);
+    }
     let text = if args.json {
         let json = serde_json::to_string_pretty(&found).unwrap_or_default();
         format!("{json}\n")
     } else {
         table(&found)
     };
-    report::print(&text)
+    report::print(&text)?;
+    let has_regressed = found.regressions.is_some_and(|names| !names.is_empty());
+    Ok(ExitCode::from(u8::from(has_regressed)))
 }
 
 /// Compares two results, each in one document or in several.
@@ -137,8 +158,9 @@ pub fn compare(a: &[Run], b: &[Run], confidence: f64) -> Result<Comparison, Stri
         figures.collect::<Vec<_>>().concat()
     });
     let readings = readings(&[&*of_a, &*of_b].concat()).into_iter();
-    let figures = readings.map(|(name, show, read)| {
+    let figures = readings.map(|(name, show, read, better)| {
         let [a, b] = [&of_a, &of_b].map(|figures| figures.iter().map(&read).collect::<Vec<_>>());
+        let worse_by = better.worse_by(&a, &b, |a, b| ratio(a, b, confidence));
         let ratio = ratio(&a, &b, confidence);
         Figure {
             name,
@@ -148,6 +170,7 @@ pub fn compare(a: &[Run], b: &[Run], confidence: f64) -> Result<Comparison, Stri
             interval: ratio.and_then(|r| r.interval),
             verdict: verdict(ratio, &a, &b),
             show,
+            worse_by,
         }
     });
     Ok(Comparison {
@@ -157,6 +180,13 @@ pub fn compare(a: &[Run], b: &[Run], confidence: f64) -> Result<Comparison, Stri
         method: format!("{method} on logarithms, {percent} %"),
         warnings: warnings(a, b, rounds_a.len().min(rounds_b.len()), paired),
         figures: figures.collect(),
+        regressions: None,
+        replies_min: of_a
+            .iter()
+            .chain(&of_b)
+            .map(|round| round.ok)
+            .min()
+            .unwrap_or(0),
     })
 }
 
@@ -174,30 +204,30 @@ fn alternated(a: &[Round], b: &[Round]) -> bool {
 type Read = Box<dyn Fn(&Figures) -> f64>;
 type Show = fn(f64) -> String;
 
-/// What is compared: a name, how it is written, and how it is read from a round's figures.
-fn readings(rounds: &[Figures]) -> Vec<(String, Show, Read)> {
-    let mut all: Vec<(String, Show, Read)> = vec![
+/// What is compared: a name, how it is written, how it is read from a round's figures, and
+/// which way is better.
+fn readings(rounds: &[Figures]) -> Vec<(String, Show, Read, Better)> {
+    let mut all: Vec<(String, Show, Read, Better)> = vec![
         (
             "good replies a second".into(),
             |rate| format!("{}/s", format::number(rate)),
             Box::new(|f| f.ok_second),
+            Better::Higher,
         ),
         (
-            "share of other replies".into(),
+            "share of failures".into(),
             |share| format!("{} %", format::number(share * 100.0)),
-            Box::new(|f| (f.ended - f.ok) as f64 / f.ended.max(1) as f64),
+            Box::new(|f| f.failed_share),
+            Better::Rarer,
         ),
     ];
     for (name, quantile) in QUANTILES {
-        // A percentile that no ten replies lie beyond is chance.
-        if rounds
-            .iter()
-            .all(|f| f.ok as f64 * (1.0 - quantile) >= 10.0)
-        {
+        if rounds.iter().all(|f| f.ok >= replies_needed(quantile)) {
             all.push((
                 format!("{name} of good replies"),
                 |ns| format::latency(ns as u64),
                 Box::new(|f| f.latency_ns[name].as_f64().unwrap_or_default()),
+                Better::Lower,
             ));
         }
     }
@@ -205,8 +235,14 @@ fn readings(rounds: &[Figures]) -> Vec<(String, Show, Read)> {
         "client CPU a request".into(),
         |us| format!("{} µs", format::number(us)),
         Box::new(|f| f.client_cpu_us_request),
+        Better::Neither,
     ));
     all
+}
+
+/// A percentile that no ten replies lie beyond is chance.
+fn replies_needed(quantile: f64) -> u64 {
+    (10.0 / (1.0 - quantile)).round() as u64
 }
 
 fn middle(values: &[f64]) -> f64 {
@@ -287,6 +323,8 @@ fn warnings(a: &[Run], b: &[Run], fewest: usize, paired: bool) -> Vec<String> {
         "mix",
         "churn",
         "visit_calls",
+        "session_calls",
+        "listens",
     ] {
         if config_a.get(name) != config_b.get(name) {
             found.push(format!("Their settings differ: {}.", format::label(name)));
@@ -318,9 +356,24 @@ fn table(found: &Comparison) -> String {
     let mut parts = Vec::from(sides);
     parts.push(Part::Note(found.method.clone()));
     parts.extend(found.warnings.iter().cloned().map(Part::Warning));
+    let mut quantiles = QUANTILES.iter();
+    if let Some((name, quantile)) =
+        quantiles.find(|(_, quantile)| found.replies_min < replies_needed(*quantile))
+    {
+        parts.push(Part::Warning(format!(
+            "Latencies from {name} on are not compared: that needs {} good replies in each round.",
+            format::count(replies_needed(*quantile))
+        )));
+    }
     parts.push(Part::Table(Table::of("", rows)));
+    let verdict = match found.regressions.as_deref() {
+        None => String::new(),
+        Some([]) => "No regression is shown.\n".to_owned(),
+        Some(names) => format!("REGRESSION in: {}.\n", names.join(", ")),
+    };
     text::lines(parts)
         + "\nOf twenty figures that do not differ, one lies outside its 95 % interval by chance.\n"
+        + &verdict
 }
 
 #[cfg(test)]
@@ -392,6 +445,26 @@ mod tests {
             p50(&found).verdict.starts_with("no difference shown"),
             "{:?}",
             p50(&found)
+        );
+    }
+
+    #[test]
+    fn a_regression_counts_only_beyond_its_interval_and_the_tolerance() {
+        let before = result(6, 0, 20_000, 1.0);
+        let beyond =
+            |tolerance, after: &Document| regression::beyond(tolerance, &compared(&before, after));
+        let slower = result(6, 8_000, 20_000, 1.2);
+        assert!(
+            beyond(0.1, &slower)
+                .unwrap()
+                .contains(&"p50 of good replies".to_owned())
+        );
+        assert_eq!(beyond(0.3, &slower), Ok(vec![]));
+        assert_eq!(beyond(0.0, &result(6, 8_000, 20_000, 0.5)), Ok(vec![]));
+        assert!(
+            beyond(0.1, &result(1, 8_000, 1, 9.0))
+                .unwrap_err()
+                .contains("--rounds")
         );
     }
 

@@ -14,6 +14,7 @@ mod format;
 pub mod limits;
 pub mod live;
 mod machine;
+mod objective;
 mod plan;
 mod preflight;
 pub mod progress;

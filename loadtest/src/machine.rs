@@ -104,6 +104,11 @@ pub fn memory() -> (u64, u64) {
     (status("VmRSS"), status("VmHWM"))
 }
 
+/// How many files this process may open once it has raised its limit, if that has an end.
+pub fn descriptors_max() -> Option<u64> {
+    getrlimit(Resource::Nofile).maximum
+}
+
 /// Raises the soft limit of open files to the hard one.
 ///
 /// # Errors

@@ -131,7 +131,23 @@ async fn detect_protocol(plan: &Plan) -> Result<Protocol, String> {
         return Ok(Protocol::Modern);
     }
     check_token(&probe, 0, status)?;
-    Ok(Protocol::Legacy(loadtest_server::LEGACY[0].into()))
+    Ok(Protocol::with_sessions())
+}
+
+/// Whether the first target gives a session to a client with this plan.
+///
+/// # Errors
+/// A sentence: the system is out of descriptors.
+pub fn has_sessions(plan: &Arc<Plan>) -> Result<bool, String> {
+    let mut probe = Probe::new(plan.clone(), 0);
+    Ok(machine::runtime()?.block_on(async {
+        let Ok(Some(id)) = probe.open(0, plan.protocol.version()).await else {
+            return false;
+        };
+        let headers = probe.client.headers(0, None, Some(&id));
+        let _ = probe.send(Method::DELETE, headers, Bytes::new()).await;
+        true
+    }))
 }
 
 /// A rejected token is an error; the caller decides about everything else.

@@ -1,11 +1,10 @@
 //! The highest rate that meets an objective: doubled until it is missed, then halved in on.
 
 use crate::{
-    drive::{Driver, RoundSpec},
-    format,
-    plan::text::{Slo, Term},
+    drive::{BUSY, Driver, RoundSpec},
+    objective::{Finding, Objective},
     progress::Progress,
-    result::{Class, Ramp, RampStep, Round},
+    result::{Ramp, RampStep, Round},
 };
 use tokio::sync::watch;
 
@@ -47,7 +46,7 @@ impl Search {
 /// # Errors
 /// A sentence: a round could not be made.
 pub fn search(
-    slo: &Slo,
+    slo: &Objective,
     shape: &RoundSpec,
     driver: &mut Driver,
     progress: &watch::Sender<Progress>,
@@ -68,14 +67,19 @@ pub fn search(
         let round = driver.round(&shape, progress)?;
         // A part of a step shows what was measured, and decides nothing.
         let whole = !driver.interrupted();
-        let (met, why) = match whole {
-            true => evaluate(slo, &round),
-            false => (false, "interrupted".into()),
-        };
-        let bottleneck = whole && !met && round.client.bottleneck;
+        let finding = slo.judge(&round);
+        let met = whole && finding.is_met();
+        let why = if whole { finding.why() } else { "interrupted" }.to_owned();
+        let is_to_blame = round.client.busiest >= BUSY || slo.is_met_but_for_the_client(&round);
+        let bottleneck =
+            whole && matches!(finding, Finding::Slow(_)) && round.client.bottleneck && is_to_blame;
         if bottleneck {
+            let best = search
+                .met
+                .map(|met| format!("{met}/s meets {}. ", slo.text));
             end = Some(format!(
-                "At {rate}/s the client was the bottleneck, so the limit of the target was not found. {}",
+                "{}At {rate}/s the client was the bottleneck, so the limit of the target was not found. {}",
+                best.unwrap_or_default(),
                 round.client.verdict
             ));
         }
@@ -118,57 +122,9 @@ pub fn search(
     Ok((rounds, ramp))
 }
 
-/// Whether a round meets the objective, and why (not).
-fn evaluate(slo: &Slo, round: &Round) -> (bool, String) {
-    let total = round.count(|_| true);
-    if total == 0 {
-        return (false, "nothing was answered".into());
-    }
-    if round.unsent > 0 {
-        let why = format!(
-            "{} of {} requests could not be sent",
-            round.unsent, round.due
-        );
-        return (false, why);
-    }
-    let ok = round.count(|class| class == Class::Ok);
-    let errors = 1.0 - ok as f64 / total as f64;
-    let (mut met, mut reasons) = (true, Vec::new());
-    for term in &slo.terms {
-        let (holds, text) = match *term {
-            Term::Errors(bound) => (
-                errors < bound || errors == 0.0,
-                format!("errors were {:.3} %", errors * 100.0),
-            ),
-            Term::Latency(quantile, bound) => {
-                let value = round.latency.quantile(quantile);
-                let name = match quantile {
-                    1.0 => "the longest".into(),
-                    q => format!("p{}", (q * 1e6).round() / 1e4),
-                };
-                (
-                    value < bound,
-                    format!("{name} was {}", format::latency(value)),
-                )
-            }
-        };
-        if met && !holds {
-            (met, reasons) = (false, Vec::new());
-        }
-        if met || !holds {
-            reasons.push(text);
-        }
-    }
-    (met, reasons.join(", "))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{
-        plan::text::slo,
-        result::{ClassResult, Histogram},
-    };
 
     #[test]
     fn the_search_ends_within_five_percent_of_the_truth() {
@@ -188,37 +144,5 @@ mod tests {
             never.tried(rate, false);
         }
         assert_eq!(never.met, None);
-    }
-
-    #[test]
-    fn an_objective_is_missed_by_any_of_its_terms() {
-        let mut hdr = loadtest_server::histogram::recorder();
-        for ms in 1..=100_u64 {
-            hdr.record(ms * 1_000_000).unwrap();
-        }
-        let latency = Histogram::from(&hdr);
-        let class = |class, count| ClassResult {
-            class,
-            code: None,
-            count,
-            latency: Histogram::default(),
-        };
-        let round = Round {
-            classes: vec![class(Class::Ok, 99), class(Class::Timeout, 1)],
-            latency,
-            ..Round::default()
-        };
-        for (text, met, why) in [
-            ("p50<60ms,errors<2%", true, "p50 was"),
-            ("p50<40ms,errors<2%", false, "p50 was"),
-            ("p50<60ms,errors<0.5%", false, "errors were 1.000 %"),
-            ("max<1s", true, "the longest was"),
-        ] {
-            let (holds, reasons) = evaluate(&slo(text).unwrap(), &round);
-            assert_eq!(holds, met, "{text}: {reasons}");
-            assert!(reasons.contains(why), "{text}: {reasons}");
-        }
-        let unsent = Round { unsent: 1, ..round };
-        assert!(!evaluate(&slo("max<1s").unwrap(), &unsent).0);
     }
 }

@@ -10,6 +10,7 @@ mod chart;
 mod charts;
 pub(crate) mod content;
 mod html;
+mod limit_charts;
 pub(crate) mod model;
 mod scale;
 pub(crate) mod table;
@@ -111,7 +112,13 @@ fn json(runs: &[Run]) -> String {
             "warnings": run.warnings,
             "all": run.all,
             "rounds": run.rounds,
-            "classes": run.classes,
+            "best_step": model::best_step(&run.document).map(model::Figures::of),
+            "classes": model::class_figures(&model::together(&run.document.rounds).classes),
+            "streams": model::class_figures(&run.lead.streams),
+            "session_openings": model::class_figures(&run.lead.session_openings),
+            "session_ends": model::class_figures(&run.lead.session_ends),
+            "calls": model::call_figures(&run.document, &run.lead),
+            "expectation": run.document.expectation,
             "ramp": run.document.ramp,
             "limits": run.document.limits,
         })

@@ -2,7 +2,8 @@
 //!
 //! ```text
 //! Document ── machine, command, config, targets
-//!    ├── rounds[] ── classes[] (histogram each), targets[], seconds[], client, processes[]
+//!    ├── rounds[] ── classes[] (histogram each), calls[], targets[], seconds[], client, processes[]
+//!    ├── expectation                                            (`run --expect`)
 //!    ├── ramp      ── steps[] with the verdict of each          (`run --slo`)
 //!    └── limits    ── keys[] ── windows[] with their verdicts    (`limits`)
 //! ```
@@ -14,9 +15,11 @@ use std::collections::BTreeMap;
 
 mod config;
 mod limits;
+mod load;
 
 pub use self::config::{Config, MixEntry, Mode, Step, Tls};
-pub use self::limits::{LimitKey, LimitWindow, Limits, Verdict};
+pub use self::limits::{LimitKey, LimitWindow, Limits, Reconnecting, SessionUse, Verdict};
+pub use self::load::{CallResult, Expectation, Failures, Lengths};
 pub use loadtest_server::histogram::Histogram;
 
 /// The version of [`Document`] that this program writes and reads.
@@ -47,6 +50,8 @@ pub struct Document {
     pub ramp: Option<Ramp>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub limits: Option<Limits>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub expectation: Option<Expectation>,
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize, PartialEq)]
@@ -116,6 +121,11 @@ impl Class {
         Class::WrongBody,
     ];
 
+    /// Whether the target has replied, in whatever way.
+    pub fn is_answer(self) -> bool {
+        !matches!(self, Class::Transport | Class::Timeout)
+    }
+
     pub fn name(self) -> &'static str {
         match self {
             Class::Ok => "ok",
@@ -138,16 +148,22 @@ pub struct Round {
     pub name: String,
     /// When measuring began, after the warm-up.
     pub started_ms: u64,
-    /// From then until the last reply that counts, seconds.
+    /// From then until the last request that counts has ended, seconds.
     pub seconds: f64,
+    /// What the rates are divided by. Results up to 0.5.0 have only `seconds`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lengths: Option<Lengths>,
     /// Requests a second that were intended, where that was fixed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rate_intended: Option<f64>,
     /// Requests that were due while measuring (open loop), or sent (closed loop).
     pub due: u64,
-    /// Of them those that were never sent, because `--in-flight-max` was reached: they are in no histogram, and a run
-    /// that has any did not keep its rate.
+    /// Of them those that were never sent, because no connection became free: they are in no
+    /// histogram, and a run that has any did not keep its rate.
     pub unsent: u64,
+    /// Open loop: requests that found as many in flight as the client may have.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub waited: u64,
     /// Requests that were sent and not awaited, because the run was interrupted.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub abandoned: u64,
@@ -156,7 +172,23 @@ pub struct Round {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub error_ns: Option<u64>,
     pub classes: Vec<ClassResult>,
-    /// The same for each target, in their order.
+    /// The streams of `--listens`. One is `ok` if it is open at the end, and has not failed while
+    /// measuring.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub streams: Vec<ClassResult>,
+    /// How the attempts to open a session ended.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub session_openings: Vec<ClassResult>,
+    /// How the attempts to end a session after `--session-calls` ended.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub session_ends: Vec<ClassResult>,
+    /// Open loop: the latency of some call kept growing, because the target could not keep up.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_backlog: bool,
+    /// The requests of each call, if the mix has several.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub calls: Vec<CallResult>,
+    /// The requests to each target, in their order.
     pub targets: Vec<TargetResult>,
     /// Latency of every class together.
     pub latency: Histogram,
@@ -190,17 +222,28 @@ pub struct Round {
 impl Round {
     /// How many requests ended in one of these classes.
     pub fn count(&self, wanted: impl Fn(Class) -> bool) -> u64 {
-        let classes = self.classes.iter().filter(|class| wanted(class.class));
-        classes.fold(0, |sum, class| sum.saturating_add(class.count))
+        count(&self.classes, wanted)
     }
 
     fn histograms(&self) -> impl Iterator<Item = &Histogram> {
         let whole = [&self.latency, &self.late].into_iter();
+        let classes = [
+            &self.classes,
+            &self.streams,
+            &self.session_openings,
+            &self.session_ends,
+        ];
         whole
             .chain(&self.first_event)
-            .chain(self.classes.iter().map(|class| &class.latency))
+            .chain(classes.into_iter().flatten().map(|class| &class.latency))
+            .chain(self.calls.iter().map(|call| &call.latency))
             .chain(self.targets.iter().map(|target| &target.latency))
     }
+}
+
+fn count(classes: &[ClassResult], wanted: impl Fn(Class) -> bool) -> u64 {
+    let classes = classes.iter().filter(|class| wanted(class.class));
+    classes.fold(0, |sum, class| sum.saturating_add(class.count))
 }
 
 fn is_zero(n: &u64) -> bool {

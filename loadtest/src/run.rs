@@ -3,16 +3,19 @@
 use crate::{
     drive::{Driver, RoundSpec},
     live, machine,
+    objective::Objective,
     plan::{
         Plan,
         args::TargetArgs,
         call::Call,
-        text::{self, Pause, Slo},
+        text::{self, Pause},
     },
     preflight::{self, TargetInfo},
     progress::Progress,
-    ramp, report,
-    result::{Class, Config, Document, FORMAT, Mode, Ramp, Round, Step, Target},
+    ramp,
+    report::{self, model},
+    result::{Class, Config, Document, Expectation, FORMAT, Mode, Ramp, Round, Step, Target},
+    sys::IN_FLIGHT,
 };
 use loadtest_server::unix_ms;
 use std::{
@@ -24,11 +27,10 @@ use std::{
 };
 use tokio::sync::watch;
 
-/// Requests of an open loop that may be in progress over HTTP/2, without `--in-flight`.
-const IN_FLIGHT: usize = 1024;
-/// Connections of an open loop over HTTP/1.1, without `--connections`; opened as they are needed.
-const CONNECTIONS: usize = 256;
-/// Programs that start others (`timeout`, `npm`) pass on a signal that these received too: within this time it counts once.
+/// Files that a run has open beside its connections, with those of its threads.
+const FILES_BESIDES: usize = 256;
+/// Programs that start others (`timeout`, `npm`) pass on a signal that these received too: within
+/// this time it counts once.
 const AGAIN: Duration = Duration::from_millis(300);
 /// Workers of a closed loop without `--workers`.
 const WORKERS: usize = 16;
@@ -38,6 +40,7 @@ const WORKERS: usize = 16;
 /// Examples:
 ///   tollgate-loadtest run http://127.0.0.1:8080/mcp --workers 32 --duration 10s
 ///   tollgate-loadtest run http://127.0.0.1:8080/mcp --rate 2000 --call 'echo {"message":"hello"}'
+///   tollgate-loadtest run http://127.0.0.1:8080/mcp --rate 500 --expect 'p99<50ms,errors<0.1%'
 ///   tollgate-loadtest run http://127.0.0.1:8080/mcp --slo 'p99<5ms,errors<0.1%'
 ///   tollgate-loadtest run http://127.0.0.1:8080/mcp --visits --protocol 2025-11-25 --grants grants.txt
 ///   tollgate-loadtest run http://127.0.0.1:8080/mcp http://127.0.0.1:8081/mcp --grants grants.txt --pause 2s..6s
@@ -73,8 +76,13 @@ pub struct Args {
     #[arg(long, value_parser = text::steps, conflicts_with_all = ["rate", "slo", "duration", "count"], help_heading = "Load")]
     pub steps: Option<Steps>,
     /// Search the highest rate that meets this objective, e.g. p99<5ms,errors<0.1%
-    #[arg(long, value_parser = text::slo, conflicts_with = "count", help_heading = "Load")]
-    pub slo: Option<Slo>,
+    #[arg(long, value_parser = Objective::parse, conflicts_with = "count", help_heading = "Load")]
+    pub slo: Option<Objective>,
+    /// Exit with 1 unless the run meets this objective, e.g. p99<50ms,errors<0.1%. Latencies are
+    /// those of good replies. Every other outcome is an error, and without a condition on errors
+    /// none is allowed
+    #[arg(long, value_parser = Objective::parse, value_name = "OBJECTIVE", conflicts_with = "slo", help_heading = "Result")]
+    pub expect: Option<Objective>,
     /// How long to measure (each step of --slo, each round)  [default: 10s; with --slo 5s]
     #[arg(short, long, value_parser = text::duration, help_heading = "Load")]
     pub duration: Option<Duration>,
@@ -93,10 +101,11 @@ pub struct Args {
     /// Open loop: never sleep. Costs a whole processor a thread; no request is late because the system woke a thread late
     #[arg(long, help_heading = "Load")]
     pub busy_poll: bool,
-    /// Connections to each target. HTTP/1.1, open loop: as many as needed, at most these [default: 256]. HTTP/2: [default: 8]
+    /// Connections to each target. HTTP/1.1, open loop: as many as needed, at most these [default:
+    /// 16384, or what `ulimit -Hn` allows]. HTTP/2: [default: 8]
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..=1_000_000), help_heading = "Connections")]
     pub connections: Option<u32>,
-    /// HTTP/2, open loop: requests in progress at most [default: 1024]
+    /// HTTP/2, open loop: requests in progress at most [default: 16384]
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..=1_000_000), help_heading = "Connections")]
     pub in_flight: Option<u32>,
     /// Open loop: requests that may wait for a connection; more are counted as unsent
@@ -157,7 +166,7 @@ fn process(text: &str) -> Result<(String, u32), String> {
     }
 }
 
-/// Exit status: 0 measured, 1 no reply was good or the objective was not met at any rate, 130 interrupted.
+/// Exit status: 0 measured, 1 no reply was good or the objective was missed, 130 interrupted.
 ///
 /// # Errors
 /// A sentence that says what to do.
@@ -180,9 +189,17 @@ pub fn run(args: &Args) -> Result<ExitCode, String> {
     document.rounds = rounds;
     document.ramp = ramp;
     document.interrupted = plan.interrupted.load(Relaxed);
+    document.expectation = args
+        .expect
+        .as_ref()
+        .map(|objective| expectation(objective, &document));
     finish(&document, args.target.out.as_deref())?;
     let ok = |round: &Round| round.classes.iter().any(|c| c.class == Class::Ok);
-    let met = document.ramp.as_ref().is_none_or(|r| r.rate_met.is_some());
+    let met = document.ramp.as_ref().is_none_or(|r| r.rate_met.is_some())
+        && document
+            .expectation
+            .as_ref()
+            .is_none_or(|expectation| expectation.met);
     Ok(
         match (document.interrupted, document.rounds.iter().any(ok) && met) {
             (true, _) => ExitCode::from(130),
@@ -192,11 +209,43 @@ pub fn run(args: &Args) -> Result<ExitCode, String> {
     )
 }
 
+/// Repeated rounds are judged together, and each rate of `--steps` by itself.
+fn expectation(objective: &Objective, document: &Document) -> Expectation {
+    let mut rates = Vec::new();
+    for round in &document.rounds {
+        if !rates.contains(&round.rate_intended) {
+            rates.push(round.rate_intended);
+        }
+    }
+    let mut met = !document.interrupted;
+    let mut why = "the run was interrupted".to_owned();
+    for rate in rates.iter().take_while(|_| !document.interrupted) {
+        let rounds = document
+            .rounds
+            .iter()
+            .filter(|round| round.rate_intended == *rate);
+        let finding = objective.judge(&model::together(&rounds.cloned().collect::<Vec<_>>()));
+        met = finding.is_met();
+        why = match rate {
+            Some(rate) if rates.len() > 1 => format!("at {rate}/s, {}", finding.why()),
+            _ => finding.why().to_owned(),
+        };
+        if !met {
+            break;
+        }
+    }
+    Expectation {
+        objective: objective.text.clone(),
+        met,
+        why,
+    }
+}
+
 fn announcement(config: &Config, plan: &Plan) -> String {
-    let calls = config.mix.iter().map(|call| {
-        let name = call.tool.as_ref().unwrap_or(&call.method);
-        format!("`{name} {}`", call.arguments)
-    });
+    let calls = config
+        .mix
+        .iter()
+        .map(|call| format!("`{} {}`", call.name(), call.arguments));
     let unit = config.unit();
     let visits = config.visit_calls.map_or(String::new(), |calls| {
         format!("visits with {calls} calls of ")
@@ -244,7 +293,7 @@ fn prepare(args: &Args) -> Result<(Plan, TargetInfo), String> {
     let connections = args.connections.map(|n| n as usize);
     plan.workers = match (open, http2) {
         (false, _) => args.workers.map_or(WORKERS, |n| n as usize),
-        (true, false) => connections.unwrap_or(CONNECTIONS),
+        (true, false) => connections.unwrap_or_else(|| connections_max(&plan, args.listens)),
         (true, true) => args.in_flight.map_or(IN_FLIGHT, |n| n as usize),
     };
     plan.connections = if http2 {
@@ -276,6 +325,13 @@ fn prepare(args: &Args) -> Result<(Plan, TargetInfo), String> {
         plan.calls = vec![Call::parse(r#"echo {"message":"{{text:64}}"}"#)?];
     }
     Ok((plan, info))
+}
+
+/// The connections to each target that the limit of open files leaves for requests.
+fn connections_max(plan: &Plan, streams: usize) -> usize {
+    let files = machine::descriptors_max().map_or(usize::MAX, |files| files as usize);
+    let spare = files.saturating_sub(streams + FILES_BESIDES);
+    (spare / plan.endpoints.len()).clamp(1, IN_FLIGHT)
 }
 
 /// Ctrl-C ends the run with what was measured; a second one ends the process.
@@ -396,6 +452,7 @@ pub fn blank(args: &TargetArgs, plan: &Plan, info: &TargetInfo) -> Document {
         rounds: Vec::new(),
         ramp: None,
         limits: None,
+        expectation: None,
     }
 }
 
@@ -406,7 +463,12 @@ pub fn blank(args: &TargetArgs, plan: &Plan, info: &TargetInfo) -> Document {
 pub fn finish(document: &Document, out: Option<&Path>) -> Result<(), String> {
     let json = || document.to_json() + "\n";
     match out {
-        Some(path) if path == Path::new("-") => print!("{}", json()),
+        Some(path) if path == Path::new("-") => {
+            print!("{}", json());
+            if let Some(expectation) = &document.expectation {
+                eprintln!("{}", crate::format::plain(&expectation.sentence()));
+            }
+        }
         Some(path) => {
             print!("{}", report::terminal(document));
             std::fs::write(path, json())

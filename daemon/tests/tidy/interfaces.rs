@@ -42,7 +42,7 @@ const EXIT_CODES: &[(&str, u8, &str)] = &[
     (
         "tollgate-loadtest",
         1,
-        "no reply was correct, or no rate met the objective; `limits`: too many calls passed.",
+        "no reply was correct, or the objective was missed; `compare`: a regression; `limits`: too many calls passed.",
     ),
     ("tollgate-loadtest", 2, "it could not start."),
     ("tollgate-loadtest", 3, "`limits`: too few calls passed."),

@@ -1,6 +1,6 @@
 //! One request and its reply, timed and checked.
 
-use super::session::Sessions;
+use super::session::{Session, Sessions};
 use crate::{
     check::{self, CheckedReply, Expected},
     plan::{
@@ -22,7 +22,12 @@ use proto::{
     mcp,
     scan::{self, Body, Bounds, Kind, Sender, sse},
 };
-use std::{cell::RefCell, rc::Rc, sync::Arc, time::Instant};
+use std::{
+    cell::RefCell,
+    rc::Rc,
+    sync::Arc,
+    time::{Duration, Instant},
+};
 use tokio::sync::Mutex;
 
 /// Largest reply that is read, bytes.
@@ -64,12 +69,44 @@ pub struct Exchange {
     /// Bytes of the bodies, out and in.
     pub bytes: (u64, u64),
     pub connects: u64,
-    pub opened: u64,
+    pub openings: Vec<Opening>,
+    /// How the end of its session went, and how long that took.
+    pub session_end: Option<Box<(CheckedReply, Duration)>>,
     /// The tools in the lists of a visit.
     pub tools_listed: u64,
 }
 
+/// An attempt to open a session. If that fails, the exchange has its outcome.
+#[derive(Clone, Copy, Debug)]
+pub struct Opening {
+    pub began: Instant,
+    pub opened: Option<Instant>,
+}
+
+impl Opening {
+    pub fn begin() -> Self {
+        Self {
+            began: Instant::now(),
+            opened: None,
+        }
+    }
+}
+
 impl Exchange {
+    /// Notes that its latest opening has succeeded.
+    pub fn note_opened(&mut self, at: Instant) {
+        if let Some(opening) = self.openings.last_mut() {
+            opening.opened = Some(at);
+        }
+    }
+
+    /// Whether its call was never sent, because it got no session.
+    pub fn lacks_session(&self) -> bool {
+        self.openings
+            .last()
+            .is_some_and(|opening| opening.opened.is_none())
+    }
+
     pub fn begin() -> Self {
         let now = Instant::now();
         Self {
@@ -80,7 +117,8 @@ impl Exchange {
             progress: 0,
             bytes: (0, 0),
             connects: 0,
-            opened: 0,
+            openings: Vec::new(),
+            session_end: None,
             tools_listed: 0,
         }
     }
@@ -113,23 +151,21 @@ impl McpClient {
         }
     }
 
-    /// Ends every session.
-    pub async fn end_sessions(&mut self) {
-        let sessions = self.sessions.clone();
-        sessions.end_all(self, &mut Exchange::begin()).await;
-    }
-
     /// Sends a request, waits for the reply until the plan's timeout, and checks it.
     pub async fn exchange(&mut self, spec: &RequestSpec<'_>) -> Exchange {
         let mut out = Exchange::begin();
         let timeout = self.plan.args.timeout;
-        let ended = tokio::time::timeout(timeout, self.attempt(spec, &mut out)).await;
+        let mut session = None;
+        let ended = tokio::time::timeout(timeout, self.attempt(spec, &mut session, &mut out)).await;
         out.reply = self
             .settle(spec.target, ended.ok())
             .unwrap_or_else(|failed| {
                 out.done = Instant::now();
                 failed
             });
+        if let Some(session) = session {
+            out.session_end = self.release(session).await.map(Box::new);
+        }
         out
     }
 
@@ -163,16 +199,21 @@ impl McpClient {
     async fn attempt(
         &mut self,
         spec: &RequestSpec<'_>,
+        session: &mut Option<Rc<Session>>,
         out: &mut Exchange,
     ) -> Result<CheckedReply, Failure> {
-        let session = match &self.plan.protocol {
-            Protocol::Modern => None,
-            Protocol::Legacy(_) => {
-                let sessions = self.sessions.clone();
-                sessions.for_call(self, spec, out).await?
+        if self.plan.protocol != Protocol::Modern {
+            let sessions = self.sessions.clone();
+            match sessions.for_call(self, spec, out).await? {
+                Ok(opened) => *session = Some(opened),
+                Err(refusal) => {
+                    out.done = Instant::now();
+                    return Ok(refusal);
+                }
             }
-        };
-        self.call(spec, session.as_ref(), out).await
+        }
+        let id = session.as_ref().and_then(|session| session.id.as_ref());
+        self.call(spec, id, out).await
     }
 
     /// Sends a request in this session, and checks its reply.
@@ -370,7 +411,7 @@ pub fn is_stream(response: &Response<Incoming>) -> bool {
 ///
 /// # Errors
 /// The connection failed, or the reply is larger than [`REPLY_BYTES_MAX`].
-async fn collect(body: Incoming) -> Result<Bytes, Failure> {
+pub async fn collect(body: Incoming) -> Result<Bytes, Failure> {
     match Limited::new(body, REPLY_BYTES_MAX).collect().await {
         Ok(whole) => Ok(whole.to_bytes()),
         Err(error) => match error.downcast::<hyper::Error>() {

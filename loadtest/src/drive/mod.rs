@@ -5,20 +5,24 @@
 //!    ▲                      ├──► pace.rs, schedule.rs        one request, timed and checked
 //!    │                      ├──► visit.rs  (through worker.rs: many requests, counted as one)
 //!    │                      └──► listen.rs (streams held open)
-//!    └──ThreadResult (stats.rs), ThreadCounters (for the progress)
+//!    └──ThreadResult (stats.rs, tally.rs, backlog.rs), ThreadCounters (for the progress)
 //! ```
 
+mod backlog;
 pub mod exchange;
 mod listen;
 pub mod pace;
 mod schedule;
 pub mod session;
 pub mod stats;
+mod tally;
 mod thread;
 mod verdict;
 mod visit;
 mod watch;
 mod worker;
+
+pub use verdict::BUSY;
 
 use self::{
     stats::Stats,
@@ -30,7 +34,7 @@ use crate::{
     machine,
     plan::Plan,
     progress::Progress,
-    result::{Process, Round},
+    result::{CallResult, Class, Lengths, Process, Round},
 };
 use loadtest_server::{histogram::Histogram, unix_ms};
 use std::{
@@ -82,11 +86,27 @@ impl Driver {
         machine::raise_descriptors(open as u64 + 64)?;
         let threads = (0..plan.threads).map(|n| Thread::start(plan.clone(), n));
         let threads: Result<Vec<Thread>, _> = threads.collect();
-        Ok(Self {
+        let driver = Self {
             threads: threads.map_err(|e| format!("cannot start the client's threads: {e}"))?,
             plan,
             rounds: 0,
-        })
+        };
+        driver.wait_for_streams();
+        Ok(driver)
+    }
+
+    /// Lets each stream open or fail once, so that all are there from the first request on.
+    fn wait_for_streams(&self) {
+        let tried = || -> usize {
+            let threads = self.threads.iter();
+            threads
+                .map(|thread| thread.live.streams_tried.load(Relaxed))
+                .sum()
+        };
+        let given_up_at = Instant::now() + self.plan.args.timeout + LEAD;
+        while tried() < self.plan.listens && !self.interrupted() && Instant::now() < given_up_at {
+            std::thread::sleep(LEAD);
+        }
     }
 
     /// Measures. Blocks until the last reply came or was given up.
@@ -120,7 +140,7 @@ impl Driver {
         }
         let started_ms =
             unix_ms() + (measure.saturating_duration_since(Instant::now())).as_millis() as u64;
-        let mut stats = Stats::new(self.plan.endpoints.len());
+        let mut stats = Stats::new(&self.plan, measure);
         let mut used = Used::default();
         let mut cpu_before_s: Option<Vec<Option<f64>>> = None;
         let mut reported = Instant::now();
@@ -146,17 +166,36 @@ impl Driver {
             }
         }
         watcher.look(&self.threads, Instant::now());
-        let last = stats.last.unwrap_or(measure).max(measure);
-        let seconds = last.duration_since(measure).as_secs_f64();
-        let total = stats.total();
-        let latency = Histogram::from(&stats.latency());
+        let load_s = self.load_s(shape, &stats);
+        let sending_s = match shape.rate {
+            Some(_) => load_s.max(stats.seconds_until(stats.last_sent)),
+            None => load_s,
+        };
+        let mut calls = stats.calls(sending_s, shape.rate.is_some());
+        let lengths = Lengths {
+            load_s,
+            sending_s,
+            answering_s: answering_s(&calls).unwrap_or(sending_s),
+        };
+        let has_backlog = calls.iter().any(|call| call.has_backlog);
+        if calls.len() == 1 {
+            calls.clear();
+        }
+        let total = stats.requests.total();
+        let latency = stats.requests.latency();
         let late = Histogram::from(&stats.late);
         let round = Round {
             name: shape.name.clone(),
             started_ms,
-            seconds,
+            seconds: stats.seconds_until(stats.last_end),
+            lengths: Some(lengths),
             rate_intended: shape.rate,
-            classes: stats.classes(),
+            classes: stats.requests.results(),
+            streams: stats.streams.results(),
+            session_openings: stats.session_openings.results(),
+            session_ends: stats.session_ends.results(),
+            calls,
+            has_backlog,
             targets: stats.targets(),
             error_ns: shape
                 .rate
@@ -179,9 +218,32 @@ impl Driver {
         Ok(round)
     }
 
+    /// See [`Lengths::load_s`].
+    fn load_s(&self, shape: &RoundSpec, stats: &Stats) -> f64 {
+        let is_counted_out = shape.count.is_some_and(|count| stats.round.due >= count);
+        let is_whole = !is_counted_out && !self.interrupted();
+        match (shape.duration, shape.rate) {
+            (Some(duration), Some(_)) if is_whole => duration.as_secs_f64(),
+            (Some(duration), None) if is_whole => {
+                (duration.as_secs_f64() + stats.overhang_s / self.plan.workers as f64).max(0.0)
+            }
+            (_, Some(rate)) => stats.seconds_until(stats.last_due) + 1.0 / rate,
+            (_, None) => stats
+                .last_answer_s()
+                .max(stats.seconds_until(stats.last_sent)),
+        }
+    }
+
     pub fn interrupted(&self) -> bool {
         self.plan.interrupted.load(Relaxed)
     }
+}
+
+/// The length at which the answers of all calls have the sum of their rates.
+fn answering_s(calls: &[CallResult]) -> Option<f64> {
+    let answers: u64 = calls.iter().map(|call| call.count(Class::is_answer)).sum();
+    let rate: f64 = calls.iter().map(CallResult::answered_second).sum();
+    (answers > 0).then(|| answers as f64 / rate)
 }
 
 /// What each watched process has used since measuring began.

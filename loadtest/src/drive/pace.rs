@@ -57,6 +57,7 @@ pub async fn run(context: &Rc<RoundState>, rate: f64, rng: &mut Rng) -> io::Resu
             }
             let mut stats = context.stats.borrow_mut();
             stats.round.due += 1;
+            stats.last_due = due;
             stats.lag.saturating_record(nanos(due.elapsed()));
         }
         context.push(DueRequest { due, grant }, queue_max);

@@ -1,15 +1,17 @@
 //! What a thread counts.
 
-use super::exchange::Exchange;
-use crate::result::{Class, ClassResult, Round, Sample, TargetResult};
+use super::{backlog::LatencyTrend, exchange::Exchange, tally::Tally};
+use crate::{
+    check::CheckedReply,
+    plan::Plan,
+    result::{CallResult, Class, Round, Sample, TargetResult},
+};
 use hdrhistogram::Histogram as Hdr;
 use loadtest_server::histogram::{Histogram, recorder};
 use std::time::{Duration, Instant};
 
 /// Texts of one class that are kept.
 const SAMPLES_MAX: usize = 3;
-/// Codes of one class that are counted apart; the rest is `other`.
-const CODES_MAX: usize = 64;
 pub const CLASSES: usize = Class::ALL.len();
 
 #[derive(Clone, Debug)]
@@ -33,11 +35,28 @@ impl SecondPart {
     }
 }
 
+/// A request that has ended: where it went, and which call of the mix it was.
+#[derive(Clone, Copy, Debug)]
+pub struct Ended<'a> {
+    pub due: Instant,
+    pub target: usize,
+    pub call: usize,
+    pub exchange: &'a Exchange,
+}
+
 /// What a thread counted in a round, or all of them together.
 #[derive(Debug)]
 pub struct Stats {
-    classes: Vec<Kept>,
-    targets: Vec<(Hdr<u64>, [u64; CLASSES])>,
+    /// When measuring began.
+    measure: Instant,
+    pub requests: Tally,
+    pub streams: Tally,
+    pub session_openings: Tally,
+    pub session_ends: Tally,
+    /// The latencies of every reply.
+    targets: Vec<Share>,
+    /// The latencies of good replies. Visits count as one call.
+    calls: Vec<(Share, LatencyTrend)>,
     /// From the intended to the actual send.
     pub late: Hdr<u64>,
     /// From the intended send to when the pacer woke.
@@ -46,41 +65,86 @@ pub struct Stats {
     pub first_event: Hdr<u64>,
     /// Everything that is only counted; the rest of it is made at the end.
     pub round: Round,
-    /// When the last reply that counts came.
-    pub last: Option<Instant>,
+    /// Closed loop: the time that workers spent on measured answers after the round's end, less
+    /// that which they spent on answers of the warm-up after its beginning.
+    pub overhang_s: f64,
+    pub last_due: Instant,
+    pub last_sent: Instant,
+    pub last_end: Instant,
 }
 
+/// The requests of one target, or of one call.
 #[derive(Debug)]
-struct Kept {
-    class: Class,
-    code: Option<String>,
-    latency: Hdr<u64>,
+struct Share {
+    classes: [u64; CLASSES],
+    /// `None`: it is the only one, so the round's latencies are its own.
+    latency: Option<Hdr<u64>>,
+}
+
+impl Share {
+    fn among(count: usize) -> Self {
+        Self {
+            classes: [0; CLASSES],
+            latency: (count > 1).then(recorder),
+        }
+    }
+
+    fn record(&mut self, class: Class, latency_ns: Option<u64>) {
+        self.classes[class as usize] += 1;
+        if let (Some(histogram), Some(latency_ns)) = (&mut self.latency, latency_ns) {
+            histogram.saturating_record(latency_ns);
+        }
+    }
+
+    fn add(&mut self, other: &Self) {
+        for (count, more) in self.classes.iter_mut().zip(other.classes) {
+            *count += more;
+        }
+        if let (Some(histogram), Some(more)) = (&mut self.latency, &other.latency) {
+            let _ = histogram.add(more);
+        }
+    }
 }
 
 impl Stats {
-    pub fn new(targets: usize) -> Self {
+    pub fn new(plan: &Plan, measure: Instant) -> Self {
+        let targets = plan.endpoints.len();
+        let calls = plan.visit_calls.map_or(plan.calls.len(), |_| 1);
+        let call = |_| (Share::among(calls), LatencyTrend::default());
         Self {
-            classes: Vec::new(),
-            targets: (0..targets).map(|_| (recorder(), [0; CLASSES])).collect(),
+            measure,
+            requests: Tally::default(),
+            streams: Tally::default(),
+            session_openings: Tally::default(),
+            session_ends: Tally::default(),
+            overhang_s: 0.0,
+            targets: (0..targets).map(|_| Share::among(targets)).collect(),
+            calls: (0..calls).map(call).collect(),
             late: recorder(),
             lag: recorder(),
             first_event: recorder(),
             round: Round::default(),
-            last: None,
+            last_due: measure,
+            last_sent: measure,
+            last_end: measure,
         }
     }
 
-    /// Counts a request that was due at `due`.
-    pub fn record(&mut self, target: usize, due: Instant, exchange: &Exchange) {
-        let latency = nanos(exchange.done.saturating_duration_since(due));
+    pub fn record(&mut self, ended: Ended<'_>) {
+        let Ended { due, exchange, .. } = ended;
+        let latency = exchange.done.saturating_duration_since(due);
+        let latency_ns = nanos(latency);
         let reply = &exchange.reply;
-        self.kept(reply.class, reply.code.as_deref())
-            .saturating_record(latency);
-        if let Some((all, classes)) = self.targets.get_mut(target) {
-            all.saturating_record(latency);
-            if let Some(count) = classes.get_mut(reply.class as usize) {
-                *count += 1;
-            }
+        self.requests.record(reply, latency_ns);
+        self.targets[ended.target].record(reply.class, Some(latency_ns));
+        let due_s = self.seconds_until(due);
+        let (call, trend) = &mut self.calls[ended.call];
+        call.record(
+            reply.class,
+            (reply.class == Class::Ok).then_some(latency_ns),
+        );
+        if reply.class.is_answer() {
+            trend.record(due_s, latency.as_secs_f64());
         }
         self.late
             .saturating_record(nanos(exchange.sent.saturating_duration_since(due)));
@@ -88,17 +152,42 @@ impl Stats {
             self.first_event
                 .saturating_record(nanos(first.saturating_duration_since(exchange.sent)));
         }
+        for opening in &exchange.openings {
+            let (outcome, ended) = match opening.opened {
+                Some(opened) => (&CheckedReply::OK, opened),
+                None => (reply, exchange.done),
+            };
+            let took = ended.saturating_duration_since(opening.began);
+            self.session_openings.record(outcome, nanos(took));
+            self.round.sessions += u64::from(opening.opened.is_some());
+        }
+        if let Some((outcome, took)) = exchange.session_end.as_deref() {
+            self.session_ends.record(outcome, nanos(*took));
+        }
         let round = &mut self.round;
         round.progress_events += exchange.progress;
         round.bytes_sent += exchange.bytes.0;
         round.bytes_received += exchange.bytes.1;
         round.connects += exchange.connects;
-        round.sessions += exchange.opened;
         round.tools_listed += exchange.tools_listed;
-        self.last = self.last.max(Some(exchange.done));
+        self.last_sent = self.last_sent.max(exchange.sent);
+        self.last_end = self.last_end.max(exchange.done);
         if let Some(text) = &reply.text {
-            self.sample(reply.class, target, text);
+            self.sample(reply.class, ended.target, text);
         }
+    }
+
+    pub fn record_stream(&mut self, target: usize, outcome: &CheckedReply, opening: Duration) {
+        let is_first = !self.streams.has(outcome.class);
+        self.streams.record(outcome, nanos(opening));
+        if is_first && let Some(text) = &outcome.text {
+            self.sample(outcome.class, target, &format!("stream: {text}"));
+        }
+    }
+
+    /// The seconds from the start of measuring.
+    pub fn seconds_until(&self, moment: Instant) -> f64 {
+        moment.saturating_duration_since(self.measure).as_secs_f64()
     }
 
     fn sample(&mut self, class: Class, target: usize, text: &str) {
@@ -118,46 +207,19 @@ impl Stats {
         }
     }
 
-    fn kept(&mut self, class: Class, code: Option<&str>) -> &mut Hdr<u64> {
-        let found = |kept: &Kept| kept.class == class && kept.code.as_deref() == code;
-        let at = match self.classes.iter().position(found) {
-            Some(at) => at,
-            None => {
-                let of_class = self.classes.iter().filter(|k| k.class == class).count();
-                if of_class > CODES_MAX {
-                    let rest = |k: &Kept| k.class == class && k.code.as_deref() == Some("other");
-                    self.classes.iter().position(rest).unwrap_or(0)
-                } else {
-                    // The last one of a class takes whatever else there is.
-                    let code = if of_class == CODES_MAX {
-                        Some("other")
-                    } else {
-                        code
-                    };
-                    self.classes.push(Kept {
-                        class,
-                        code: code.map(str::to_owned),
-                        latency: recorder(),
-                    });
-                    self.classes.len() - 1
-                }
-            }
-        };
-        &mut self.classes[at].latency
-    }
-
     /// Takes what another thread counted in.
     pub fn add(&mut self, other: &Self) {
-        for kept in &other.classes {
-            let _ = self
-                .kept(kept.class, kept.code.as_deref())
-                .add(&kept.latency);
+        self.requests.add(&other.requests);
+        self.streams.add(&other.streams);
+        self.session_openings.add(&other.session_openings);
+        self.session_ends.add(&other.session_ends);
+        self.overhang_s += other.overhang_s;
+        for (target, more) in self.targets.iter_mut().zip(&other.targets) {
+            target.add(more);
         }
-        for (mine, more) in self.targets.iter_mut().zip(&other.targets) {
-            let _ = mine.0.add(&more.0);
-            for (mine, more) in mine.1.iter_mut().zip(more.1) {
-                *mine += more;
-            }
+        for ((call, trend), more) in self.calls.iter_mut().zip(&other.calls) {
+            call.add(&more.0);
+            trend.add(&more.1);
         }
         let _ = self.late.add(&other.late);
         let _ = self.lag.add(&other.lag);
@@ -172,49 +234,48 @@ impl Stats {
         round.tools_listed += more.tools_listed;
         round.due += more.due;
         round.unsent += more.unsent;
+        round.waited += more.waited;
         round.abandoned += more.abandoned;
-        self.last = self.last.max(other.last);
+        self.last_due = self.last_due.max(other.last_due);
+        self.last_sent = self.last_sent.max(other.last_sent);
+        self.last_end = self.last_end.max(other.last_end);
         for sample in &more.samples {
             self.sample(sample.class, sample.target, &sample.text);
         }
     }
 
-    pub fn total(&self) -> u64 {
-        self.classes.iter().map(|k| k.latency.len()).sum()
-    }
-
-    /// Of every class together.
-    pub fn latency(&self) -> Hdr<u64> {
-        let mut all = recorder();
-        for kept in &self.classes {
-            let _ = all.add(&kept.latency);
-        }
-        all
-    }
-
-    pub fn classes(&self) -> Vec<ClassResult> {
-        let mut classes: Vec<ClassResult> = self
-            .classes
-            .iter()
-            .map(|kept| ClassResult {
-                class: kept.class,
-                code: kept.code.clone(),
-                count: kept.latency.len(),
-                latency: Histogram::from(&kept.latency),
-            })
-            .collect();
-        classes.sort_by(|a, b| (a.class, &a.code).cmp(&(b.class, &b.code)));
-        classes
+    pub fn last_answer_s(&self) -> f64 {
+        let times = self.calls.iter().map(|(_, trend)| trend.last_answer_s());
+        times.fold(0.0, f64::max)
     }
 
     pub fn targets(&self) -> Vec<TargetResult> {
-        let shown =
-            |(target, (latency, classes)): (usize, &(Hdr<u64>, [u64; CLASSES]))| TargetResult {
-                target,
-                classes: by_class(classes),
-                latency: Histogram::from(latency),
-            };
-        self.targets.iter().enumerate().map(shown).collect()
+        let result = |(target, share): (usize, &Share)| TargetResult {
+            target,
+            classes: by_class(&share.classes),
+            latency: (share.latency.as_ref())
+                .map_or_else(|| self.requests.latency(), Histogram::from),
+        };
+        self.targets.iter().enumerate().map(result).collect()
+    }
+
+    /// Only an open loop can have a backlog.
+    pub fn calls(&self, sending_s: f64, is_open: bool) -> Vec<CallResult> {
+        let result = |(call, (share, trend)): (usize, &(Share, LatencyTrend))| {
+            let rise = if is_open { trend.rise() } else { None };
+            CallResult {
+                call,
+                classes: by_class(&share.classes),
+                latency: share
+                    .latency
+                    .as_ref()
+                    .map(Histogram::from)
+                    .unwrap_or_default(),
+                answering_s: rise.map_or(sending_s, |rise| rise.answering_s.max(sending_s)),
+                has_backlog: rise.is_some_and(|rise| rise.is_backlog),
+            }
+        };
+        self.calls.iter().enumerate().map(result).collect()
     }
 }
 

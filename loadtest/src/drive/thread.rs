@@ -2,7 +2,8 @@
 
 use super::{
     exchange::McpClient,
-    listen, pace,
+    listen::Stream,
+    pace,
     stats::{SecondPart, Stats},
     worker::{self, RoundState, ThreadCounters},
 };
@@ -10,6 +11,7 @@ use crate::{machine::ThreadUse, plan::Plan};
 use loadtest_server::Rng;
 use std::{
     cell::{Cell, RefCell},
+    collections::VecDeque,
     io,
     rc::Rc,
     sync::{
@@ -128,10 +130,10 @@ async fn work(
     let mut first = McpClient::new(plan.clone(), connections);
     let counter = Rc::new(Cell::new(0));
     let workers = plan.share(plan.workers, number);
-    let mut clients: Vec<McpClient> = (0..workers).map(|n| first.for_worker(n)).collect();
+    let mut clients: VecDeque<McpClient> = (0..workers).map(|n| first.for_worker(n)).collect();
     let listens = plan.share(plan.listens, number);
-    let listening: Vec<_> = (0..listens)
-        .map(|n| task::spawn_local(listen::hold(first.for_worker(n), n, live.clone())))
+    let streams: Vec<_> = (0..listens)
+        .map(|n| Stream::open(first.for_worker(n), n * plan.threads + number, live.clone()))
         .collect();
     while let Some(spec) = rounds.recv().await {
         // Every thread has numbers of its own, the same ones in every run.
@@ -140,8 +142,8 @@ async fn work(
         let context = Rc::new(RoundState {
             plan: plan.clone(),
             thread: number,
+            stats: RefCell::new(Stats::new(&plan, spec.measure)),
             round: spec,
-            stats: RefCell::new(Stats::new(plan.endpoints.len())),
             live: live.clone(),
             idle: RefCell::new(std::mem::take(&mut clients)),
             waiting: RefCell::default(),
@@ -151,18 +153,24 @@ async fn work(
             second: RefCell::new(SecondPart::new(0)),
             weights: plan.weights(),
         });
-        let part = round(&context).await;
+        let mut part = round(&context).await;
+        for stream in &streams {
+            stream.record(context.round.measure, &mut part.stats);
+        }
         clients = context.idle.take();
+        if !context.is_closed() {
+            // An overload leaves thousands of connections, which would burden the next round.
+            clients.clear();
+        }
         while clients.len() < workers {
-            clients.push(first.for_worker(clients.len()));
+            clients.push_back(first.for_worker(clients.len()));
         }
         if parts.send(part).is_err() {
             break;
         }
     }
-    for stream in listening {
-        stream.abort();
-    }
+    // The streams' tasks keep their sessions until they are dropped, which is after this poll.
+    drop(streams);
     let _ = tokio::time::timeout(END_MAX, first.end_sessions()).await;
 }
 
@@ -210,7 +218,7 @@ async fn round(context: &Rc<RoundState>) -> ThreadResult {
     context.finish();
     let mut stats = std::mem::replace(
         &mut *context.stats.borrow_mut(),
-        Stats::new(context.plan.endpoints.len()),
+        Stats::new(&context.plan, spec.measure),
     );
     stats.round.listen_events = context.live.listened.load(Relaxed) - listened;
     let error = failed.borrow_mut().take();

@@ -5,7 +5,7 @@ use crate::{format::latency, machine, result::Client};
 use std::time::Duration;
 
 /// A thread that is busier than this is late for its requests.
-const BUSY: f64 = 0.9;
+pub const BUSY: f64 = 0.9;
 /// An open loop that wakes later than this does not keep its rate.
 const LAG_NS_MAX: u64 = 5_000_000;
 /// A share of time without a processor that is reported.
@@ -36,7 +36,6 @@ pub(super) fn client(used: &Used, stats: &Stats, open: Option<bool>, requests: u
     let polled = open == Some(true);
     let open = open.is_some();
     let lag = stats.lag.value_at_quantile(0.99);
-    let late = stats.late.value_at_quantile(0.99);
     let percent = |share: f64| format!("{:.0} %", share * 100.0);
     let mut bottleneck = true;
     let mut verdict = if used.busiest >= BUSY && !polled {
@@ -73,13 +72,6 @@ pub(super) fn client(used: &Used, stats: &Stats, open: Option<bool>, requests: u
             percent(used.busiest)
         )
     };
-    if open && !bottleneck && late > lag.saturating_mul(2).max(LAG_NS_MAX) {
-        verdict.push_str(&format!(
-            " Requests waited up to {} (99th percentile) for a connection: the target did not keep up, or \
-             --connections is too small. The wait is part of the latencies.",
-            latency(late)
-        ));
-    }
     if used.starved > STARVED {
         verdict.push_str(&format!(
             " For {} of the time a thread was ready to run and had no processor: the machine is full, and latencies \

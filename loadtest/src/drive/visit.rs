@@ -5,7 +5,7 @@
 //! request that fails gives the visit its class, and only the sessions are ended after it.
 
 use super::{
-    exchange::{Exchange, McpClient, RequestSpec},
+    exchange::{Exchange, McpClient, Opening, RequestSpec},
     session::{INITIALIZED, initialize},
 };
 use crate::{
@@ -88,14 +88,16 @@ impl Visit<'_> {
             return self.request("server/discover", None).await.map(drop);
         };
         let body = initialize(version);
+        self.out.openings.push(Opening::begin());
         let method = "initialize";
         let reply = self.fetch(method, self.headers(None), body).await?;
         self.sessions[self.target] = reply.headers().get("mcp-session-id").cloned();
         check_response(method, 0, &reply)?;
-        self.out.opened += 1;
         let method = "notifications/initialized";
         let reply = self.fetch(method, self.headers(None), INITIALIZED).await?;
-        check_accepted(method, &reply)
+        check_accepted(method, &reply)?;
+        self.out.note_opened(Instant::now());
+        Ok(())
     }
 
     async fn list(&mut self) -> Step<()> {

@@ -2,19 +2,22 @@
 //! `pace` makes due.
 
 use super::{
-    exchange::{Exchange, McpClient, RequestSpec},
-    stats::{SecondPart, Stats, nanos},
+    exchange::{McpClient, RequestSpec},
+    stats::{Ended, SecondPart, Stats, nanos},
     thread::ThreadRound,
     visit,
 };
-use crate::plan::{Balance, Plan};
+use crate::{
+    plan::{Balance, Plan},
+    result::Class,
+};
 use std::{
     cell::{Cell, RefCell},
     collections::VecDeque,
     rc::Rc,
     sync::{
         Arc, Mutex,
-        atomic::{AtomicU64, Ordering::Relaxed},
+        atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed},
     },
     time::Instant,
 };
@@ -29,6 +32,8 @@ pub struct ThreadCounters {
     /// Open loop: requests that could not be sent.
     pub unsent: AtomicU64,
     pub listened: AtomicU64,
+    /// The streams that have opened or failed at least once.
+    pub streams_tried: AtomicUsize,
     /// This thread's share of a processor in the last second, millionths.
     pub busy_ppm: AtomicU64,
     /// Seconds that are complete.
@@ -51,8 +56,9 @@ pub struct RoundState {
     pub round: ThreadRound,
     pub stats: RefCell<Stats>,
     pub live: Arc<ThreadCounters>,
-    /// Clients without a request, the last used one at the end.
-    pub idle: RefCell<Vec<McpClient>>,
+    /// Clients without a request, the last used one at the end. Those whose connection has failed
+    /// come first, because a target at its bound of connections refuses only new ones.
+    pub idle: RefCell<VecDeque<McpClient>>,
     /// Open loop: the requests that wait for a client.
     pub waiting: RefCell<VecDeque<DueRequest>>,
     pub tasks: RefCell<JoinSet<()>>,
@@ -113,11 +119,14 @@ impl RoundState {
     /// Gives a request to the client that was used last, so that no more connections are in use than are needed, or lets
     /// it wait for one. Too many that wait are not sent.
     pub fn push(self: &Rc<Self>, request: DueRequest, waiting_max: usize) {
-        let idle = self.idle.borrow_mut().pop();
+        let idle = self.idle.borrow_mut().pop_back();
         if let Some(client) = idle {
             let work = run(self.clone(), client, Some(request));
             self.tasks.borrow_mut().spawn_local(work);
-        } else if self.waiting.borrow().len() < waiting_max {
+            return;
+        }
+        self.stats.borrow_mut().round.waited += u64::from(request.due >= self.round.measure);
+        if self.waiting.borrow().len() < waiting_max {
             self.waiting.borrow_mut().push_back(request);
         } else {
             self.count_unsent(request.due);
@@ -138,15 +147,30 @@ impl RoundState {
         }
     }
 
-    fn count_reply(&self, due: Instant, target: usize, exchange: &Exchange) {
+    fn count_reply(&self, ended: Ended<'_>) {
+        let Ended { due, exchange, .. } = ended;
         let class = exchange.reply.class as usize;
         if let Some(count) = self.live.done.get(class) {
             count.fetch_add(1, Relaxed);
         }
-        if due < self.round.measure {
+        let ThreadRound { measure, end, .. } = self.round;
+        let done = exchange.done;
+        let mut stats = self.stats.borrow_mut();
+        if due >= measure {
+            if done > end && exchange.reply.class.is_answer() {
+                stats.overhang_s += (done - end).as_secs_f64();
+            }
+        } else if !self.is_closed() || done <= measure {
+            return;
+        } else if exchange.reply.class == Class::Timeout {
+            // It hung since the warm-up, and has kept its worker from the measurement.
+            stats.round.due += 1;
+        } else {
+            stats.overhang_s -= (done.min(end) - measure).as_secs_f64();
             return;
         }
-        self.stats.borrow_mut().record(target, due, exchange);
+        stats.record(ended);
+        drop(stats);
         self.roll(exchange.done);
         let mut second = self.second.borrow_mut();
         let latency = exchange.done.saturating_duration_since(due);
@@ -197,6 +221,7 @@ fn begin(context: &RoundState) -> Option<DueRequest> {
 /// Works until there is nothing more to do. In an open loop, `next` is the first request.
 pub async fn run(context: Rc<RoundState>, mut client: McpClient, mut next: Option<DueRequest>) {
     let plan = context.plan.clone();
+    let mut is_connected = true;
     loop {
         if context.is_closed() {
             next = begin(&context);
@@ -210,7 +235,13 @@ pub async fn run(context: Rc<RoundState>, mut client: McpClient, mut next: Optio
         } else if let Some(calls) = plan.visit_calls {
             context.count_sent(due);
             let (target, visit) = visit::run(&mut client, context.next_turn(), calls).await;
-            context.count_reply(due, target, &visit);
+            is_connected = visit.reply.class.is_answer();
+            context.count_reply(Ended {
+                due,
+                target,
+                call: 0,
+                exchange: &visit,
+            });
         } else {
             let (id, call, grant, target) = context.draw(&client, grant);
             let spec = RequestSpec {
@@ -222,9 +253,20 @@ pub async fn run(context: Rc<RoundState>, mut client: McpClient, mut next: Optio
             };
             context.count_sent(due);
             let exchange = client.exchange(&spec).await;
-            context.count_reply(due, target, &exchange);
+            is_connected = exchange.reply.class.is_answer();
+            context.count_reply(Ended {
+                due,
+                target,
+                call,
+                exchange: &exchange,
+            });
         }
         next = context.waiting.borrow_mut().pop_front();
     }
-    context.idle.borrow_mut().push(client);
+    let mut idle = context.idle.borrow_mut();
+    if is_connected {
+        idle.push_back(client);
+    } else {
+        idle.push_front(client);
+    }
 }

@@ -2,8 +2,7 @@
 
 use super::{Args, rolling::CallTimes};
 use crate::{
-    check::CheckedReply,
-    drive::exchange::{McpClient, RequestSpec},
+    drive::exchange::{Exchange, McpClient, RequestSpec},
     plan::Plan,
     result::{Class, LimitWindow},
 };
@@ -46,7 +45,6 @@ pub(super) struct Window {
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct Counts {
     pub(super) window: LimitWindow,
-    /// The calls that a rolling limit has admitted.
     pub(super) admitted: Vec<CallTimes>,
     /// The first outcome that is unknown.
     pub(super) odd: Option<String>,
@@ -56,10 +54,24 @@ pub(super) struct Counts {
 
 impl Counts {
     /// Counts a reply; an error where the tool is refused for another reason than a limit.
-    fn count(&mut self, reply: &CheckedReply) -> Result<(), String> {
+    fn count(&mut self, exchange: &Exchange, reconnects: bool) -> Result<(), String> {
+        let reply = &exchange.reply;
+        let reconnecting = reconnects.then(|| self.window.reconnecting.get_or_insert_default());
         match (reply.class, reply.code.as_deref()) {
-            (Class::Ok | Class::ToolError, _) => self.window.admitted += 1,
-            (Class::RateLimited, _) | (Class::Denied, Some("limit")) => self.window.refused += 1,
+            // Whatever has refused the session, the call was not sent.
+            _ if exchange.lacks_session() => self.window.unavailable += 1,
+            (Class::Ok | Class::ToolError, _) => {
+                self.window.admitted += 1;
+                reconnecting
+                    .into_iter()
+                    .for_each(|calls| calls.admitted += 1);
+            }
+            (Class::RateLimited, _) | (Class::Denied, Some("limit")) => {
+                self.window.refused += 1;
+                reconnecting
+                    .into_iter()
+                    .for_each(|calls| calls.refused += 1);
+            }
             (Class::Denied, Some("unreachable" | "overloaded" | "audit")) => {
                 self.window.unavailable += 1
             }
@@ -100,14 +112,33 @@ struct LimitWorker {
     target: usize,
     /// The first of its key and target: it probes while the others pause.
     first: bool,
+    /// It opens a session for each call, beside others that keep theirs.
+    reconnects: bool,
 }
 
 impl<'a> LimitDriver<'a> {
-    pub(super) fn new(args: &'a Args, plan: Arc<Plan>, keys: &'a [Key]) -> Self {
+    /// With a `reconnecting` plan, each key has one more connection to each target, which follows
+    /// that.
+    pub(super) fn new(
+        args: &'a Args,
+        plan: Arc<Plan>,
+        reconnecting: Option<Arc<Plan>>,
+        keys: &'a [Key],
+    ) -> Self {
         let connections = usize::from(args.connections);
         let client = McpClient::new(plan.clone(), connections * keys.len());
+        let reconnecting = reconnecting.map(|plan| McpClient::new(plan, keys.len()));
         let mut workers = Vec::new();
         for key in 0..keys.len() {
+            if let Some(client) = &reconnecting {
+                workers.extend((0..plan.endpoints.len()).map(|target| LimitWorker {
+                    client: client.for_worker(key),
+                    key,
+                    target,
+                    first: true,
+                    reconnects: true,
+                }));
+            }
             for n in 0..connections {
                 for target in 0..plan.endpoints.len() {
                     workers.push(LimitWorker {
@@ -115,6 +146,7 @@ impl<'a> LimitDriver<'a> {
                         key,
                         target,
                         first: n == 0,
+                        reconnects: false,
                     });
                 }
             }
@@ -267,9 +299,11 @@ async fn drive(
         };
         let sent_ms = unix_ms();
         let exchange = worker.client.exchange(&spec).await;
-        state.last_ms.set(unix_ms());
+        // The end of its session may have followed the reply.
+        let answered_ms = unix_ms() - exchange.done.elapsed().as_millis() as u64;
+        state.last_ms.set(state.last_ms.get().max(answered_ms));
         let counted = match state.counts.borrow_mut().get_mut(worker.key) {
-            Some(counts) => counts.count(&exchange.reply),
+            Some(counts) => counts.count(&exchange, worker.reconnects),
             None => Ok(()),
         };
         if let Err(error) = counted {
@@ -277,15 +311,14 @@ async fn drive(
             return worker;
         }
         let was_admitted = matches!(exchange.reply.class, Class::Ok | Class::ToolError);
-        if state.is_rolling
-            && was_admitted
-            && let Some(counts) = state.counts.borrow_mut().get_mut(worker.key)
-        {
-            counts.admitted.push((sent_ms, unix_ms() + 1));
+        if was_admitted && let Some(counts) = state.counts.borrow_mut().get_mut(worker.key) {
+            counts.admitted.push((sent_ms, answered_ms + 1));
         }
         let (sent, admitted) = state.of(worker.key);
         pause = match (sent >= state.goal, admitted >= state.max) {
             _ if state.is_rolling && was_admitted => Duration::ZERO,
+            // Each session may start a process at the target.
+            _ if worker.reconnects && !was_admitted => PROBE,
             _ if state.is_rolling => AGAIN,
             (true, true) => PROBE,
             (true, false) if !was_admitted => AGAIN,

@@ -9,11 +9,14 @@
 
 mod drive;
 mod rolling;
+mod sessions;
+mod timeline;
 mod verdict;
 mod views;
 
 use self::{
     drive::{Counts, Key, Window},
+    sessions::SessionTrial,
     views::{Audit, Record},
 };
 use crate::{
@@ -44,6 +47,9 @@ const PROGRESS_EVERY: Duration = Duration::from_millis(200);
 ///
 /// Example:
 ///   tollgate-loadtest limits http://127.0.0.1:8080/mcp --tool echo --max 30 --window minute
+///
+/// Beside agents that keep their session, one opens a session for each call, as some frameworks
+/// do. A limit that counts for each session therefore fails. --session-calls chooses one way.
 ///
 /// Exit status: 0 = exactly the maximum in every conclusive window, 1 = more, 3 = fewer although
 /// more were sent, 4 = no window was conclusive, 2 = the test could not start.
@@ -123,7 +129,9 @@ pub fn run(args: &Args) -> Result<ExitCode, String> {
     };
     let keys = keys(args, &plan);
     plan.workers = keys.len() * usize::from(args.connections);
-    machine::raise_descriptors((plan.workers * plan.endpoints.len()) as u64 + 64)?;
+    let connections = (plan.workers + keys.len()) * plan.endpoints.len();
+    machine::raise_descriptors(connections as u64 + 64)?;
+    let sessions = SessionTrial::choose(&plan)?;
     let clocks = preflight::clocks(&plan)?;
     let guard_ms = if args.rolling { 0 } else { guard(&clocks) };
     let window_ms = args.window.as_millis() as u64;
@@ -146,7 +154,11 @@ pub fn run(args: &Args) -> Result<ExitCode, String> {
         target.clock = clock.offset().or(target.clock);
     }
     document.config = args.target.config(&plan, Mode::Limits);
-    let windows = live::during(|progress| drive_all(args, &plan, &keys, guard_ms, progress))?;
+    let windows = live::during(|progress| {
+        let driver =
+            drive::LimitDriver::new(args, plan.clone(), sessions.reconnecting.clone(), &keys);
+        drive_all(args, &plan, driver, guard_ms, progress)
+    })?;
     let executed = match &record {
         Some(record) => Some(record.read()?),
         None => None,
@@ -155,14 +167,9 @@ pub fn run(args: &Args) -> Result<ExitCode, String> {
         audit.read()?;
     }
     document.interrupted = plan.interrupted.load(Relaxed);
-    document.limits = Some(evaluate(
-        args,
-        &keys,
-        &windows,
-        guard_ms,
-        executed.as_ref(),
-        &audits,
-    ));
+    let mut limits = evaluate(args, &keys, &windows, guard_ms, executed.as_ref(), &audits);
+    sessions.describe(&mut limits);
+    document.limits = Some(limits);
     run::finish(&document, args.target.out.as_deref())?;
     let verdict = document.limits.as_ref().map(|l| l.verdict);
     Ok(ExitCode::from(match verdict {
@@ -209,15 +216,14 @@ type Driven = Vec<(Window, Vec<Counts>)>;
 fn drive_all(
     args: &Args,
     plan: &Arc<Plan>,
-    keys: &[Key],
+    mut driver: drive::LimitDriver<'_>,
     guard_ms: u64,
     progress: &watch::Sender<Progress>,
 ) -> Result<Driven, String> {
     let runtime = machine::runtime()?;
     let local = tokio::task::LocalSet::new();
     let window_ms = args.window.as_millis() as u64;
-    local.block_on(&runtime, async {
-        let mut driver = drive::LimitDriver::new(args, plan.clone(), keys);
+    local.block_on(&runtime, async move {
         let mut driven = Vec::new();
         // A fixed window shows that it is none by a burst on both sides of its border.
         let (count, spans, lead_ms) = if args.rolling {
@@ -314,10 +320,12 @@ fn evaluate(
             }),
             ..counts.window.clone()
         };
-        if args.rolling {
-            result.admitted =
-                rolling::fullest_span(&counts.admitted, args.window.as_millis() as u64);
+        let span_ms = args.rolling.then_some(args.window.as_millis() as u64);
+        if let Some(span_ms) = span_ms {
+            result.admitted = rolling::fullest_span(&counts.admitted, span_ms);
         }
+        result.admitted_over_time =
+            timeline::of(&counts.admitted, window.starts_ms..window.ends_ms, span_ms);
         (result.verdict, result.why) = verdict::evaluate(&result, args.max, &counts);
         result
     };
@@ -347,6 +355,8 @@ fn evaluate(
         guard_ms,
         upstream_record: executed.is_some(),
         audit_logs: args.audit.iter().map(|p| p.display().to_string()).collect(),
+        rolling: args.rolling,
+        sessions: None,
         keys,
         verdict,
         sentence,

@@ -124,10 +124,7 @@ mod tests {
             refused,
             unavailable: sent - admitted - refused - unknown,
             unknown,
-            admitted_upstream: None,
-            admitted_audit: None,
-            verdict: Verdict::Inconclusive,
-            why: None,
+            ..LimitWindow::default()
         }
     }
 

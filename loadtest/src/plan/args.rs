@@ -23,7 +23,8 @@ pub struct TargetArgs {
     /// Endpoints, e.g. http://127.0.0.1:8080/mcp; several take turns
     #[arg(required = true, value_name = "URL")]
     pub urls: Vec<String>,
-    /// A file with one grant a line: NAME TOKEN, or TOKEN alone. Tokens are never given on the command line
+    /// A file with one grant a line: NAME TOKEN, or TOKEN alone; or what `tollgate grant create
+    /// --csv` prints. Tokens are never given on the command line
     #[arg(long, value_name = "FILE", help_heading = "Callers")]
     pub grants: Option<PathBuf>,
     /// A file with headers for every request, one a line: NAME: VALUE
@@ -38,9 +39,10 @@ pub struct TargetArgs {
     /// Sessions a thread, target and grant
     #[arg(long, default_value_t = 1, help_heading = "Protocol")]
     pub sessions: usize,
-    /// Delete a session after this many calls and open another (0 = keep it)
-    #[arg(long, default_value_t = 0, value_name = "N", help_heading = "Protocol")]
-    pub session_calls: u64,
+    /// End a session after this many calls and open another: 1 = a session for each call, as some
+    /// agent frameworks have it; 0 = keep it. By default `run` keeps it, and `limits` tries both
+    #[arg(long, value_name = "N", help_heading = "Protocol")]
+    pub session_calls: Option<u64>,
     /// HTTP/2 instead of HTTP/1.1 (without TLS: with prior knowledge)
     #[arg(long, help_heading = "Connections")]
     pub http2: bool,
@@ -84,10 +86,15 @@ impl TargetArgs {
     /// # Errors
     /// A sentence that names the versions.
     pub fn protocol(&self) -> Result<Option<Protocol>, String> {
+        let needs_sessions = self.session_calls.is_some_and(|calls| calls > 0);
         match self.protocol.as_str() {
-            "auto" => Ok(None),
+            "auto" => Ok(needs_sessions.then(Protocol::with_sessions)),
+            loadtest_server::MODERN | "modern" if needs_sessions => Err(format!(
+                "protocol {} has no sessions: leave out --protocol or --session-calls",
+                loadtest_server::MODERN
+            )),
             loadtest_server::MODERN | "modern" => Ok(Some(Protocol::Modern)),
-            "legacy" => Ok(Some(Protocol::Legacy(loadtest_server::LEGACY[0].into()))),
+            "legacy" => Ok(Some(Protocol::with_sessions())),
             version if loadtest_server::LEGACY.contains(&version) => {
                 Ok(Some(Protocol::Legacy(version.into())))
             }
@@ -166,6 +173,7 @@ impl TargetArgs {
                 .map(|pause| [pause.min, pause.max].map(|end| end.as_secs_f64())),
             busy_poll: plan.busy_poll,
             listens: plan.listens,
+            session_calls: plan.session_calls(),
             timeout_ms: u64::try_from(self.timeout.as_millis()).unwrap_or(u64::MAX),
             seed: self.seed,
             checked: plan.check,

@@ -16,6 +16,11 @@ pub enum Protocol {
 }
 
 impl Protocol {
+    /// The newest version that has sessions.
+    pub fn with_sessions() -> Self {
+        Self::Legacy(loadtest_server::LEGACY[0].into())
+    }
+
     pub fn version(&self) -> &str {
         match self {
             Protocol::Modern => loadtest_server::MODERN,
@@ -73,6 +78,16 @@ impl Call {
             Some(cursor) => serde_json::json!({"cursor": cursor}).to_string(),
             None => "{}".to_owned(),
         };
+        Self::fixed(method, written)
+    }
+
+    /// The request for a stream of the changes of tools.
+    pub fn listen() -> Self {
+        let written = r#"{"notifications":{"toolsListChanged":true}}"#;
+        Self::fixed("subscriptions/listen", written.to_owned())
+    }
+
+    fn fixed(method: &str, written: String) -> Self {
         Self {
             method: method.to_owned(),
             tool: None,

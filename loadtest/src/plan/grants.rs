@@ -2,7 +2,7 @@
 
 use crate::file;
 use http::{HeaderMap, HeaderName, HeaderValue};
-use std::path::Path;
+use std::{collections::HashSet, path::Path};
 
 #[derive(Clone, Debug)]
 pub struct Grant {
@@ -12,7 +12,8 @@ pub struct Grant {
     pub authorization: HeaderValue,
 }
 
-/// Reads `NAME TOKEN` or `TOKEN` a line; empty lines and lines that start with `#` are skipped.
+/// Reads `NAME TOKEN` or `TOKEN` a line, or the table that `tollgate grant create --csv` prints.
+/// Empty lines and lines that start with `#` are skipped.
 ///
 /// # Errors
 /// A sentence that names the file and the line, never the token.
@@ -59,29 +60,25 @@ pub fn headers(path: &Path) -> Result<HeaderMap, String> {
     Ok(headers)
 }
 
+/// A grant as a file has it.
+struct Entry {
+    line: u64,
+    name: Option<String>,
+    token: String,
+}
+
 fn parse(text: &str) -> Result<Vec<Grant>, String> {
-    let mut grants: Vec<Grant> = Vec::new();
-    for (at, line) in text.lines().enumerate() {
-        let line = line.trim();
-        if line.is_empty() || line.starts_with('#') {
-            continue;
+    let mut names = HashSet::new();
+    let mut grants = Vec::new();
+    for Entry { line, name, token } in table(text).unwrap_or_else(|| list(text))? {
+        let name = name.unwrap_or_else(|| format!("grant-{}", grants.len() + 1));
+        if !names.insert(name.clone()) {
+            return Err(format!("line {line}: the name {name} is taken"));
         }
-        let words: Vec<&str> = line.split_whitespace().collect();
-        let (name, token) = match words.as_slice() {
-            [token] => (format!("grant-{}", grants.len() + 1), *token),
-            [name, token] => ((*name).to_owned(), *token),
-            _ => return Err(format!("line {}: write NAME TOKEN", at + 1)),
-        };
-        if grants.iter().any(|g| g.name == name) {
-            return Err(format!("line {}: the name {name} is taken", at + 1));
-        }
-        let authorization = HeaderValue::from_str(&format!("Bearer {token}"));
-        let mut authorization = authorization.map_err(|_| {
-            format!(
-                "line {}: the token has characters that no header may have",
-                at + 1
-            )
-        })?;
+        let mut authorization =
+            HeaderValue::from_str(&format!("Bearer {token}")).map_err(|_| {
+                format!("line {line}: the token has characters that no header may have")
+            })?;
         authorization.set_sensitive(true);
         grants.push(Grant {
             name,
@@ -89,6 +86,62 @@ fn parse(text: &str) -> Result<Vec<Grant>, String> {
         });
     }
     Ok(grants)
+}
+
+fn list(text: &str) -> Result<Vec<Entry>, String> {
+    let mut entries = Vec::new();
+    for (line, content) in (1..).zip(text.lines()) {
+        let words: Vec<&str> = content.split_whitespace().collect();
+        let (name, token) = match words[..] {
+            [] => continue,
+            [first, ..] if first.starts_with('#') => continue,
+            [token] if !token.contains(',') => (None, token),
+            [name, token] if !content.contains(',') => (Some(name.to_owned()), token),
+            _ => {
+                return Err(format!(
+                    "line {line}: write NAME TOKEN, or begin a table with the heading id,label,token"
+                ));
+            }
+        };
+        let token = token.to_owned();
+        entries.push(Entry { line, name, token });
+    }
+    Ok(entries)
+}
+
+/// Reads a table with a column `token`, also as a spreadsheet saves it. `None`: the text is none.
+fn table(text: &str) -> Option<Result<Vec<Entry>, String>> {
+    [b',', b';', b'\t'].into_iter().find_map(|delimiter| {
+        let mut reader = csv::ReaderBuilder::new()
+            .delimiter(delimiter)
+            .comment(Some(b'#'))
+            .flexible(true)
+            .trim(csv::Trim::All)
+            .from_reader(text.as_bytes());
+        let heading = reader.headers().ok()?.clone();
+        let column = |name| {
+            heading
+                .iter()
+                .position(|cell| cell.eq_ignore_ascii_case(name))
+        };
+        let id = column("id");
+        let token = column("token").filter(|_| id.is_some())?;
+        let entry = |row: csv::StringRecord| {
+            let line = row.position().map_or(0, csv::Position::line);
+            let cell = |at| {
+                row.get(at)
+                    .filter(|cell| !cell.is_empty())
+                    .map(str::to_owned)
+            };
+            let token = cell(token).ok_or(format!("line {line}: the column `token` is empty"))?;
+            let name = id.and_then(cell);
+            Ok(Entry { line, name, token })
+        };
+        // Text has no invalid rows. Each command that appends to the file prints the heading again.
+        let rows = reader.records().flatten();
+        let rows = rows.filter(|row| *row != heading && row.iter().any(|cell| !cell.is_empty()));
+        Some(rows.map(entry).collect())
+    })
 }
 
 #[cfg(test)]
@@ -110,6 +163,27 @@ mod tests {
             let error = parse(text).unwrap_err();
             assert!(error.contains(part), "{error}");
         }
+    }
+
+    #[test]
+    fn the_table_of_grant_create_is_read_however_it_was_appended_to_or_saved() {
+        for text in [
+            "id,label,token\na,\"Billing, 1\",t1\nid,label,token\nb,,t2\n",
+            "ID;Label;Token\r\na;Billing, 1;t1\r\nb;;t2\r\n;;\r\n",
+            "token\tid\nt1\ta\n\nt2 \tb",
+        ] {
+            let grants = parse(text).unwrap();
+            let read = grants
+                .iter()
+                .map(|grant| (&*grant.name, grant.authorization.to_str().unwrap()));
+            assert!(read.eq([("a", "Bearer t1"), ("b", "Bearer t2")]), "{text}");
+        }
+        assert!(
+            parse("id,label,token\na,x,\n")
+                .unwrap_err()
+                .contains("line 2")
+        );
+        assert!(parse("a,Billing 1,t1\n").unwrap_err().contains("heading"));
     }
 
     #[test]

@@ -65,6 +65,11 @@ pub struct Plan {
 }
 
 impl Plan {
+    /// After so many calls a session is replaced.
+    pub fn session_calls(&self) -> Option<u64> {
+        self.args.session_calls.filter(|calls| *calls > 0)
+    }
+
     /// Sums of weights, to draw calls by.
     pub fn weights(&self) -> Vec<u64> {
         let mut sum = 0;

@@ -1,4 +1,4 @@
-//! What people write on a command line: durations, objectives, steps, calls.
+//! What people write on a command line: durations, steps, calls.
 
 use crate::result::Step;
 pub use loadtest_server::duration;
@@ -72,57 +72,6 @@ pub fn steps(text: &str) -> Result<Vec<Step>, String> {
     })
 }
 
-#[derive(Clone, Debug, PartialEq)]
-pub struct Slo {
-    pub text: String,
-    /// All of them must hold.
-    pub terms: Vec<Term>,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq)]
-pub enum Term {
-    /// A quantile (0 to 1) of latency stays under this, ns.
-    Latency(f64, u64),
-    /// The share (0 to 1) of requests that did not get what was due stays under this.
-    Errors(f64),
-}
-
-/// `p99<5ms,errors<0.1%`
-///
-/// # Errors
-/// A sentence with an example.
-pub fn slo(text: &str) -> Result<Slo, String> {
-    let bad = || {
-        format!(
-            "`{text}` is no objective: write conditions like p99<5ms,errors<0.1% (p50 … p99.99, max, errors)"
-        )
-    };
-    let term = |part: &str| {
-        let (what, bound) = part.split_once('<')?;
-        let (what, bound) = (what.trim(), bound.trim().trim_start_matches('='));
-        if what == "errors" {
-            let share = match bound.strip_suffix('%') {
-                Some(percent) => percent.parse::<f64>().ok()? / 100.0,
-                None => bound.parse().ok()?,
-            };
-            return (0.0..=1.0).contains(&share).then_some(Term::Errors(share));
-        }
-        let quantile = match what {
-            "max" => 1.0,
-            _ => what.strip_prefix('p')?.parse::<f64>().ok()? / 100.0,
-        };
-        let bound = duration(bound).ok()?.as_nanos() as u64;
-        (0.0..=1.0)
-            .contains(&quantile)
-            .then_some(Term::Latency(quantile, bound))
-    };
-    let terms: Option<Vec<Term>> = text.split(',').map(term).collect();
-    Ok(Slo {
-        text: text.to_owned(),
-        terms: terms.filter(|t| !t.is_empty()).ok_or_else(bad)?,
-    })
-}
-
 /// `NAME[*WEIGHT] [ARGUMENTS]` taken apart; the arguments are not read yet.
 ///
 /// # Errors
@@ -162,22 +111,6 @@ mod tests {
         assert_eq!((two[0].rate, two[1].seconds), (100.0, 0.5));
         for text in ["", "100", "0:5s", "100:0s", "x:1s"] {
             assert!(steps(text).is_err(), "{text}");
-        }
-    }
-
-    #[test]
-    fn objectives_are_read_as_written() {
-        let read = slo("p99<5ms,errors<0.1%, max<=1s").unwrap();
-        assert_eq!(
-            read.terms,
-            [
-                Term::Latency(0.99, 5_000_000),
-                Term::Errors(0.001),
-                Term::Latency(1.0, 1_000_000_000)
-            ]
-        );
-        for text in ["", "p99", "p101<1ms", "errors<2", "q<1ms"] {
-            assert!(slo(text).is_err(), "{text}");
         }
     }
 

@@ -1,20 +1,18 @@
 //! Which charts a result has, and their data.
 
 use super::{
-    chart::{Axis, Chart, Group, LINES_MAX, Line},
+    chart::{Axis, Chart, LINES_MAX, Line},
     model::{self, Run},
     scale::{Scale, Unit},
 };
 use crate::{
     format,
-    result::{Class, LimitWindow, Limits, Round, Second, Verdict},
+    result::{Class, Round, Second},
 };
 use loadtest_server::histogram::Histogram;
 
 /// Most points of a line over time; beyond, neighbouring seconds are averaged.
 const POINTS_MAX: usize = 300;
-/// Most windows that are drawn; the tables have more.
-const GROUPS_MAX: usize = 24;
 /// Most rounds that are drawn one by one.
 const ROUNDS_MAX: usize = 50;
 
@@ -61,7 +59,7 @@ fn percentile_chart(
     })
 }
 
-fn values(lines: &[Line]) -> impl Iterator<Item = f64> {
+pub fn values(lines: &[Line]) -> impl Iterator<Item = f64> {
     lines.iter().flat_map(|line| &line.points).map(|p| p.1)
 }
 
@@ -77,9 +75,11 @@ fn latency_axis(lines: &[Line]) -> Axis {
 /// Percentile curves of one result: by class, with its rounds as context; or by step.
 pub fn percentiles(run: &Run) -> Option<Chart> {
     let rounds = &run.document.rounds;
-    let good = |faint| move |r: &Round| (r.name.clone(), model::latency(r, Class::Ok), faint);
+    let good = |faint| move |r: &Round| (r.name.clone(), r.latency_of(Class::Ok), faint);
     if !model::repeated(&run.document) {
-        let steps = rounds.iter().skip(rounds.len().saturating_sub(LINES_MAX));
+        let best = model::best_step(&run.document);
+        let others = rounds.iter().filter(|round| best != Some(round));
+        let steps = best.into_iter().chain(others.rev()).take(LINES_MAX);
         return percentile_chart(
             "Latency by percentile, step by step",
             "Good replies. Each point: this share of them came within this time.",
@@ -95,8 +95,7 @@ pub fn percentiles(run: &Run) -> Option<Chart> {
     }
     let all = model::together(rounds);
     let classes = Class::ALL.into_iter();
-    let classes =
-        classes.map(|class| (class.name().to_owned(), model::latency(&all, class), false));
+    let classes = classes.map(|class| (class.name().to_owned(), all.latency_of(class), false));
     curves.extend(
         classes
             .filter(|(_, latency, _)| latency.count > 0)
@@ -105,15 +104,29 @@ pub fn percentiles(run: &Run) -> Option<Chart> {
     percentile_chart("Latency by percentile", &caption, curves)
 }
 
+/// Percentile curves of the calls of a mix.
+pub fn percentiles_of_calls(run: &Run) -> Option<Chart> {
+    let calls = model::call_figures(&run.document, &run.lead)
+        .into_iter()
+        .zip(&run.lead.calls);
+    let curves = calls.map(|(figures, call)| (figures.call, call.latency.clone(), false));
+    percentile_chart(
+        "Latency by percentile, call by call",
+        "Good replies. Each point: this share of them came within this time.",
+        curves.take(LINES_MAX).collect(),
+    )
+}
+
 /// Percentile curves of several results, one line each.
 pub fn percentiles_of_all(runs: &[Run]) -> Option<Chart> {
-    let curves = runs.iter().take(LINES_MAX).map(|run| {
-        let all = model::together(&run.document.rounds);
-        (run.title.clone(), model::latency(&all, Class::Ok), false)
-    });
+    let loads = runs
+        .iter()
+        .filter(|run| !run.rounds.is_empty())
+        .take(LINES_MAX);
+    let curves = loads.map(|run| (run.lead_title(), run.lead.latency_of(Class::Ok), false));
     percentile_chart(
         "Latency by percentile, all results",
-        "Good replies, all rounds together. Each point: this share of them came within this time.",
+        "Good replies of all rounds, or of the best step of a search. Each point: this share of them came within this time.",
         curves.collect(),
     )
 }
@@ -235,104 +248,4 @@ pub fn latency_over_time(run: &Run) -> Option<Chart> {
     )?;
     chart.y = latency_axis(&chart.lines);
     Some(chart)
-}
-
-/// A verdict as a word and as a sign.
-pub fn verdict(verdict: Verdict) -> (&'static str, &'static str) {
-    match verdict {
-        Verdict::Exact => ("exact", "✓"),
-        Verdict::Short => ("short", "▼"),
-        Verdict::Over => ("over", "▲"),
-        Verdict::Inconclusive => ("inconclusive", "?"),
-    }
-}
-
-/// Windows with their keys, those that are wrong first, then in order of time.
-pub fn windows(limits: &Limits) -> Vec<(&str, &LimitWindow)> {
-    let mut all = Vec::new();
-    for key in &limits.keys {
-        all.extend(key.windows.iter().map(|window| (&*key.key, window)));
-    }
-    all.sort_by_key(|(_, window)| {
-        let order = match window.verdict {
-            Verdict::Over => 0,
-            Verdict::Short => 1,
-            Verdict::Exact | Verdict::Inconclusive => 2,
-        };
-        (order, window.starts_ms)
-    });
-    all
-}
-
-/// Admissions in each window against the maximum.
-pub fn admissions(limits: &Limits) -> Option<Chart> {
-    let mut chosen = windows(limits);
-    let all = chosen.len();
-    chosen.truncate(GROUPS_MAX);
-    chosen.sort_by_key(|(key, window)| (window.starts_ms, *key));
-    type Read = fn(&LimitWindow) -> Option<u64>;
-    let views: [(bool, &str, Read); 3] = [
-        (true, "client's view", |w| Some(w.admitted)),
-        (limits.upstream_record, "upstream's record", |w| {
-            w.admitted_upstream
-        }),
-        (!limits.audit_logs.is_empty(), "audit logs", |w| {
-            w.admitted_audit
-        }),
-    ];
-    let views = views.into_iter().filter(|(compared, ..)| *compared);
-    let lines = views.map(|(_, name, read)| {
-        let points = chosen.iter().enumerate();
-        let point = |(at, (_, window)): (usize, &(&str, &LimitWindow))| {
-            Some((at as f64 + 0.5, read(window)? as f64))
-        };
-        Line {
-            name: name.into(),
-            points: points.filter_map(point).collect(),
-            faint: false,
-        }
-    });
-    let lines: Vec<Line> = lines.collect();
-    let groups = chosen.iter().map(|(key, window)| {
-        let at = format::time_of_day(window.starts_ms);
-        let (word, sign) = verdict(window.verdict);
-        Group {
-            name: format!("{key}, window of {at}: {word}"),
-            label: at,
-            sign,
-        }
-    });
-    let groups: Vec<Group> = groups.collect();
-    let highest = values(&lines).reduce(f64::max)?;
-    let mut caption =
-        "✓ exact, ▼ short although more was requested, ▲ over, ? inconclusive.".to_owned();
-    if all > groups.len() {
-        caption += &format!(
-            " {} of {} windows: those that are not exact first, then the earliest.",
-            groups.len(),
-            format::count(all as u64)
-        );
-    }
-    let max = format::count(limits.max);
-    Some(Chart {
-        title: format!("Admissions in each window against {max}"),
-        caption,
-        x: Axis::new(
-            "Window's start (UTC)",
-            Scale::Linear {
-                max: groups.len() as f64,
-            },
-            Unit::Count,
-        ),
-        // Room above for the signs.
-        y: Axis::new(
-            "Calls admitted",
-            Scale::from_zero(highest.max(limits.max as f64) * 1.12),
-            Unit::Count,
-        ),
-        lines,
-        groups,
-        level: Some((limits.max as f64, format!("max {max}"))),
-        ..Chart::default()
-    })
 }

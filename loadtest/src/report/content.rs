@@ -2,12 +2,14 @@
 
 use super::{
     chart::Chart,
-    charts,
+    charts, limit_charts,
     model::{self, Figures, Run},
     table::Table,
 };
-use crate::format;
-use crate::result::{Class, LimitWindow, Limits, RampStep, Sample, Verdict};
+use crate::{
+    format,
+    result::{Class, LimitWindow, Limits, RampStep, Sample, Verdict},
+};
 use serde_json::{Value, json};
 
 #[derive(Clone, Debug)]
@@ -37,13 +39,12 @@ pub fn report(runs: &[Run]) -> Vec<Part> {
     if runs.len() > 1 {
         let chart = charts::percentiles_of_all(runs);
         parts.extend(chart.map(Box::new).map(Part::Chart));
-        let rows = runs
-            .iter()
-            .map(|run| figures("result", &run.title, &run.all));
-        parts.push(Part::Table(Table::of(
-            "Results (latency of good replies)",
-            rows,
-        )));
+        parts.extend(
+            overview(runs)
+                .into_iter()
+                .filter(|table| !table.is_empty())
+                .map(Part::Table),
+        );
     }
     for run in runs {
         if runs.len() > 1 {
@@ -66,10 +67,47 @@ pub fn report(runs: &[Run]) -> Vec<Part> {
     parts
 }
 
+/// A row for each result.
+fn overview(runs: &[Run]) -> [Table; 2] {
+    let loads = runs.iter().filter(|run| !run.rounds.is_empty()).map(|run| {
+        let lead = Figures::of(&run.lead);
+        let streams = run.lead.failed_streams();
+        json!({
+            "result": run.lead_title(),
+            "objective": run.document.expectation.as_ref().map(|expectation| sign(expectation.met)),
+            "sent/s": lead.sent_second,
+            "answered/s": lead.ended_second,
+            "ok": format::share(lead.ok, lead.ended),
+            "streams ok": format::share(streams.all - streams.failed, streams.all),
+            "latency_ns": lead.latency_ns,
+        })
+    });
+    let limits = runs.iter().filter_map(|run| {
+        let limits = run.document.limits.as_ref()?;
+        let (word, sign) = limit_charts::verdict(limits.verdict);
+        let windows = limits.keys.iter().flat_map(|key| &key.windows);
+        Some(json!({
+            "result": run.title,
+            "verdict": format!("{sign} {word}"),
+            "maximum": limits.max,
+            "window": format::length(limits.window_ms),
+            "most admitted": windows.map(|window| window.admitted).max(),
+        }))
+    });
+    [
+        Table::of("Results (latency of good replies)", loads),
+        Table::of("Limits", limits),
+    ]
+}
+
+fn sign(is_met: bool) -> &'static str {
+    if is_met { "✓ met" } else { "✗ not met" }
+}
+
 /// What one run measured, in the order of reading.
 pub fn results(run: &Run) -> Vec<Part> {
     let document = &run.document;
-    let mut parts: Vec<Part> = run.warnings.iter().cloned().map(Part::Warning).collect();
+    let mut parts = Vec::new();
     if let Some(limits) = &document.limits {
         let good = limits.verdict == Verdict::Exact;
         parts.push(Part::Verdict(good, limits.sentence.clone()));
@@ -82,11 +120,18 @@ pub fn results(run: &Run) -> Vec<Part> {
     if let Some(ramp) = &document.ramp {
         parts.push(Part::Verdict(ramp.rate_met.is_some(), ramp.verdict.clone()));
     }
+    parts.extend(run.warnings.iter().cloned().map(Part::Warning));
+    if let Some(step) = model::best_step(document) {
+        parts.push(Part::Note(format!(
+            "These are the figures at {}.",
+            step.name
+        )));
+    }
     // The exactness test alone has no rounds.
     if !run.rounds.is_empty() {
         parts.push(Part::Figures(load(run)));
     }
-    if let Some(error) = document.rounds.iter().filter_map(|r| r.error_ns).max() {
+    if let Some(error) = run.lead.error_ns {
         parts.push(Part::Note(format!(
             "Latencies count from when a {} was due. The client's own error in them is at most {} up to the 99th percentile.",
             document.config.unit(),
@@ -99,10 +144,15 @@ pub fn results(run: &Run) -> Vec<Part> {
     if let Some(round) = busiest.filter(|_| !document.rounds.iter().any(|r| r.client.bottleneck)) {
         parts.push(Part::Note(round.client.verdict.clone()));
     }
+    if let Some(expectation) = &document.expectation {
+        parts.insert(0, Part::Verdict(expectation.met, expectation.sentence()));
+    }
     parts.push(Part::Command(format::command(&document.command)));
     let charts = [
-        document.limits.as_ref().and_then(charts::admissions),
+        document.limits.as_ref().and_then(limit_charts::over_time),
+        document.limits.as_ref().and_then(limit_charts::admissions),
         charts::percentiles(run),
+        charts::percentiles_of_calls(run),
         charts::throughput(run),
         charts::latency_over_time(run),
     ];
@@ -121,7 +171,14 @@ fn exactness(limits: &Limits) -> Vec<(&'static str, String)> {
         ("Keys", format::count(limits.keys.len() as u64)),
         ("Windows exact", format!("{exact} of {}", windows().count())),
         ("Calls sent", sum(|w| w.sent)),
-        ("Admitted", sum(|w| w.admitted)),
+        (
+            if limits.rolling {
+                "Admitted in the fullest spans"
+            } else {
+                "Admitted"
+            },
+            sum(|w| w.admitted),
+        ),
         ("Refused by the limit", sum(|w| w.refused)),
         ("Refused otherwise", sum(|w| w.unavailable)),
         ("Outcome unknown", sum(|w| w.unknown)),
@@ -129,18 +186,20 @@ fn exactness(limits: &Limits) -> Vec<(&'static str, String)> {
 }
 
 fn load(run: &Run) -> Vec<(&'static str, String)> {
-    let all = &run.all;
+    let all = &Figures::of(&run.lead);
+    let answered = format::number(all.ended_second);
+    let sent = all.sent_second.map_or("–".into(), format::number);
     let latency = |name: &str| match all.latency_ns.get(name).and_then(Value::as_u64) {
         Some(ns) => format::latency(ns),
         None => "–".into(),
     };
     let client_cpu = format!("{} µs", format::number(all.client_cpu_us_request));
     if run.document.config.visit_calls.is_some() {
-        let rounds = run.document.rounds.iter();
-        let tools: f64 = rounds.map(|round| round.tools_listed as f64).sum();
+        let tools = run.lead.tools_listed as f64;
         return vec![
             ("Visits ended", format::count(all.ended)),
-            ("Visits a second", format::number(all.ended_second)),
+            ("Visits a second", answered),
+            ("Begun a second", sent),
             ("Good visits", format::share(all.ok, all.ended)),
             ("p50 of good visits", latency("p50")),
             ("p99 of good visits", latency("p99")),
@@ -154,7 +213,8 @@ fn load(run: &Run) -> Vec<(&'static str, String)> {
     }
     vec![
         ("Requests ended", format::count(all.ended)),
-        ("Requests a second", format::number(all.ended_second)),
+        ("Requests a second", answered),
+        ("Sent a second", sent),
         ("Good replies", format::share(all.ok, all.ended)),
         ("p50 of good replies", latency("p50")),
         ("p99 of good replies", latency("p99")),
@@ -164,12 +224,13 @@ fn load(run: &Run) -> Vec<(&'static str, String)> {
     ]
 }
 
-/// A row of the figures of a round or a result.
-fn figures(what: &str, name: &str, figures: &Figures) -> Value {
+/// A row of the figures of a round.
+fn figures(figures: &Figures) -> Value {
     json!({
-        what: name,
+        "round": figures.name,
         "intended/s": figures.rate_intended,
-        "ended/s": figures.ended_second,
+        "sent/s": figures.sent_second,
+        "answered/s": figures.ended_second,
         "ok": format::share(figures.ok, figures.ended),
         "latency_ns": figures.latency_ns,
         "client µs/request": figures.client_cpu_us_request,
@@ -179,17 +240,8 @@ fn figures(what: &str, name: &str, figures: &Figures) -> Value {
 fn tables(run: &Run) -> Vec<Table> {
     let document = &run.document;
     let url = |target: usize| document.targets.get(target).map(|target| &target.url);
-    let classes = run.classes.iter().map(|class| {
-        json!({
-            "reply": class.class,
-            "code": class.code,
-            "count": class.count,
-            "share": format::share(class.count, run.all.ended),
-            "latency_ns": class.latency_ns,
-        })
-    });
     let rounds = run.rounds.iter().filter(|_| run.rounds.len() > 1);
-    let targets = model::together(&document.rounds).targets.into_iter();
+    let targets = run.lead.targets.iter();
     let targets = targets
         // A visit covers all targets.
         .filter(|_| document.targets.len() > 1 && document.config.visit_calls.is_none())
@@ -215,16 +267,13 @@ fn tables(run: &Run) -> Vec<Table> {
         })
     });
     let ramp = document.ramp.as_ref().map(|ramp| {
-        let sign = |step: &RampStep| if step.met { "✓ met" } else { "✗ not met" };
-        let step = |step: &RampStep| json!({"rate/s": step.rate, "objective": sign(step), "why": step.why});
+        let step = |step: &RampStep| json!({"rate/s": step.rate, "objective": sign(step.met), "why": step.why});
         Table::of(format!("Search: {}", ramp.slo), ramp.steps.iter().map(step))
     });
     let mut tables = vec![
-        Table::of(format!("How {}s ended", document.config.unit()), classes),
-        Table::of(
-            "Rounds (latency of good replies)",
-            rounds.map(|round| figures("round", &round.name, round)),
-        ),
+        classes(run),
+        calls(run),
+        Table::of("Rounds (latency of good replies)", rounds.map(figures)),
         Table::of("Targets (latency of every reply)", targets),
         Table::of("Watched processes", processes),
     ];
@@ -237,24 +286,80 @@ fn tables(run: &Run) -> Vec<Table> {
     tables
 }
 
-fn windows(limits: &Limits) -> Table {
-    let rows = charts::windows(limits).into_iter().map(|(key, window)| {
-        let (word, sign) = charts::verdict(window.verdict);
-        let positive = |n: u64| Some(n).filter(|n| *n > 0);
-        json!({
-            "window (UTC)": format::moment(window.starts_ms),
-            "key": key,
-            "verdict": format!("{sign} {word}"),
-            "admitted": window.admitted,
-            "upstream": window.admitted_upstream,
-            "audit": window.admitted_audit,
-            "refused": window.refused,
-            "unavailable": positive(window.unavailable),
-            "unknown": positive(window.unknown),
-            "sent": window.sent,
-            "remark": window.why,
+/// The requests by class, and then the streams and the sessions, each with their own shares.
+fn classes(run: &Run) -> Table {
+    let lead = &run.lead;
+    let groups = [
+        ("", &lead.classes),
+        ("stream ", &lead.streams),
+        ("session ", &lead.session_openings),
+        ("session end ", &lead.session_ends),
+    ];
+    let rows = groups.into_iter().flat_map(|(prefix, results)| {
+        let all = results
+            .iter()
+            .fold(0_u64, |sum, result| sum.saturating_add(result.count));
+        model::class_figures(results).into_iter().map(move |class| {
+            json!({
+                "reply": format!("{prefix}{}", class.class.name()),
+                "code": class.code,
+                "count": class.count,
+                "share": format::share(class.count, all),
+                "latency_ns": class.latency_ns,
+            })
         })
     });
+    let step = model::best_step(&run.document).map(|step| format!(" at {}", step.name));
+    let unit = run.document.config.unit();
+    Table::of(
+        format!("How {unit}s ended{}", step.unwrap_or_default()),
+        rows,
+    )
+}
+
+fn calls(run: &Run) -> Table {
+    let rows = model::call_figures(&run.document, &run.lead)
+        .into_iter()
+        .map(|call| {
+            let failures = call
+                .classes
+                .iter()
+                .filter(|(class, _)| **class != Class::Ok);
+            let failures = failures
+                .map(|(class, count)| format!("{} {}", class.name(), format::count(*count)));
+            json!({
+                "call": call.call,
+                "ended": call.ended,
+                "answered/s": call.answered_second,
+                "ok": format::share(call.ok, call.ended),
+                "failed": failures.collect::<Vec<_>>().join(", "),
+                "latency_ns": call.latency_ns,
+            })
+        });
+    Table::of("Calls (latency of good replies)", rows)
+}
+
+fn windows(limits: &Limits) -> Table {
+    let rows = limit_charts::windows(limits)
+        .into_iter()
+        .map(|(key, window)| {
+            let (word, sign) = limit_charts::verdict(window.verdict);
+            let positive = |n: u64| Some(n).filter(|n| *n > 0);
+            json!({
+                "window (UTC)": format::moment(window.starts_ms),
+                "key": key,
+                "verdict": format!("{sign} {word}"),
+                "admitted": window.admitted,
+                "in new sessions": window.reconnecting.filter(|_| !limits.rolling).map(|calls| calls.admitted),
+                "upstream": window.admitted_upstream,
+                "audit": window.admitted_audit,
+                "refused": window.refused,
+                "unavailable": positive(window.unavailable),
+                "unknown": positive(window.unknown),
+                "sent": window.sent,
+                "remark": window.why,
+            })
+        });
     let max = format::count(limits.max);
     Table::of(
         format!("Windows, maximum {max} (those that are not exact first)"),

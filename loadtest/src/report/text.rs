@@ -37,10 +37,14 @@ pub fn document(runs: &[Run]) -> String {
 /// What one run measured, for a terminal: tables first, because the last lines are read first there.
 pub fn terminal(run: &Run) -> String {
     let urls = run.document.targets.iter().map(|target| target.url.clone());
-    let (tables, others) = content::results(run)
+    let (tables, mut others): (_, Vec<_>) = content::results(run)
         .into_iter()
         .filter(|part| !matches!(part, Part::Command(_)))
         .partition(|part| matches!(part, Part::Table(_)));
+    if run.document.expectation.is_some() {
+        // Its verdict is the first part, and belongs in the last line of a job's log.
+        others.rotate_left(1);
+    }
     lines(urls.map(Part::Note).collect()) + &lines(tables) + "\n" + &lines(others)
 }
 

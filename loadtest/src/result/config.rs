@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, Default, Serialize, Deserialize, PartialEq)]
 pub struct Config {
     pub mode: Mode,
-    /// Connections in all (of HTTP/2: each carries many requests).
+    /// Most connections in all (of HTTP/2: each carries many requests).
     pub connections: usize,
     pub threads: usize,
     /// `1.1` or `2`.
@@ -35,6 +35,9 @@ pub struct Config {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub busy_poll: bool,
     pub listens: usize,
+    /// After so many calls a session is ended, and another opened.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub session_calls: Option<u64>,
     /// Seconds before measuring starts.
     pub warmup_s: f64,
     /// Seconds to measure, unless a count ends it.
@@ -112,4 +115,11 @@ pub struct MixEntry {
     pub weight: u32,
     /// Where its arguments come from, as written.
     pub arguments: String,
+}
+
+impl MixEntry {
+    /// The tool, or else the method.
+    pub fn name(&self) -> &str {
+        self.tool.as_ref().unwrap_or(&self.method)
+    }
 }

@@ -15,10 +15,36 @@ pub struct Limits {
     pub upstream_record: bool,
     /// Audit logs that were read.
     pub audit_logs: Vec<String>,
+    /// The limit was judged in every span, and not in fixed windows.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub rolling: bool,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sessions: Option<SessionUse>,
     pub keys: Vec<LimitKey>,
     /// Over all windows.
     pub verdict: Verdict,
     pub sentence: String,
+}
+
+/// How the agents of a test used sessions.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize, PartialEq, Eq)]
+#[serde(rename_all = "snake_case")]
+pub enum SessionUse {
+    /// They kept their sessions, or spoke the version that has none.
+    Kept,
+    /// The same, because the target offers no sessions.
+    Unavailable,
+    /// All opened a new session after the calls of `--session-calls`.
+    Replaced,
+    /// Beside those that kept theirs, some opened a session for each call.
+    Both,
+}
+
+/// The part of a window's calls that each had a session of their own.
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize, PartialEq, Eq)]
+pub struct Reconnecting {
+    pub admitted: u64,
+    pub refused: u64,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize, PartialEq)]
@@ -48,6 +74,12 @@ pub struct LimitWindow {
     /// Calls charged and not given back, by the audit logs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub admitted_audit: Option<u64>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reconnecting: Option<Reconnecting>,
+    /// The admitted calls that counted under the limit, with the milliseconds since `starts_ms`
+    /// from which they did.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub admitted_over_time: Vec<(u64, u64)>,
     pub verdict: Verdict,
     /// Why it is inconclusive, or what differs.
     #[serde(default, skip_serializing_if = "Option::is_none")]

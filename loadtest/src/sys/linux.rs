@@ -10,6 +10,10 @@ use rustix::{
 use std::{io, time::Duration};
 use tokio::io::unix::AsyncFd;
 
+/// Most requests of an open loop in flight by default. Over HTTP/1.1 each needs a connection, and
+/// Linux has about 28,000 local ports for one target.
+pub const IN_FLIGHT: usize = 16_384;
+
 /// A timer of the kernel.
 #[derive(Debug)]
 pub struct Timer(AsyncFd<OwnedFd>);

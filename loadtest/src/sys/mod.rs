@@ -6,6 +6,6 @@ mod linux;
 mod portable;
 
 #[cfg(target_os = "linux")]
-pub use linux::Timer;
+pub use linux::{IN_FLIGHT, Timer};
 #[cfg(not(target_os = "linux"))]
-pub use portable::RuntimeTimer as Timer;
+pub use portable::{IN_FLIGHT, RuntimeTimer as Timer};

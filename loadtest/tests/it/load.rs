@@ -60,6 +60,30 @@ fn sessions_are_opened_kept_replaced_and_deleted() {
 }
 
 #[test]
+fn a_session_is_ended_only_after_its_last_call() {
+    let server = start(Options::default());
+    for calls in ["1", "3"] {
+        let load = [
+            "--count",
+            "24",
+            "--threads",
+            "1",
+            "--workers",
+            "8",
+            "--session-calls",
+            calls,
+        ];
+        let round = measured(
+            &server,
+            &[&load[..], &["--call", r#"slow {"ms":50}"#]].concat(),
+        );
+        assert_eq!(count(&round, Class::Ok), 24, "{:?}", round.samples);
+        assert_eq!(round.sessions * calls.parse::<u64>().unwrap(), 24);
+    }
+    assert!(server.sessions().is_empty(), "{:?}", server.sessions());
+}
+
+#[test]
 fn a_mix_is_drawn_by_weight_and_streams_are_read() {
     let server = start(Options::default());
     let round = measured(

@@ -140,14 +140,7 @@ fn every_form_has_the_figures_the_machine_and_the_exact_command() {
     let command = document.command.join(" ");
     for text in [&page, &markdown] {
         assert!(text.contains(&command), "{command}");
-        for expected in [
-            "AMD EPYC 9R14",
-            "1,324",
-            "agent-a",
-            "▲ over",
-            "9.06 %",
-            "110",
-        ] {
+        for expected in ["AMD EPYC 9R14", "agent-a", "▲ over", "110"] {
             assert!(text.contains(expected), "{expected}");
         }
     }
@@ -180,6 +173,30 @@ fn the_charts_hold_the_measured_values() {
         view.contains("\tagent-a, window of 12:01:00: over\t31\n"),
         "{view}"
     );
+}
+
+#[test]
+fn a_search_leads_with_its_best_step_and_a_limit_has_no_row_of_zeros() {
+    let folder = tempfile::tempdir().unwrap();
+    let search = Document::from_json(FIXTURE).unwrap();
+    let best = &search.rounds[0];
+    let mut limit = fixture();
+    limit["rounds"] = Value::Array(Vec::new());
+    limit["label"] = "proof".into();
+    limit["limits"]["keys"][0]["windows"][0]["admitted_over_time"] = serde_json::json!([[500, 30]]);
+    let paths = [("a.json", &fixture()), ("b.json", &limit)]
+        .map(|(name, document)| written(folder.path(), name, document));
+    let markdown = made(paths.to_vec(), true, false);
+    let (loads, rest) = markdown.split_once("### Limits").unwrap();
+    assert!(
+        loads.contains(&format!(" at {} |", best.name)) && !loads.contains("proof"),
+        "{loads}"
+    );
+    assert!(
+        rest.contains(&format!("Requests ended: {} ", best.count(|_| true))),
+        "{rest}"
+    );
+    assert!(made(paths.to_vec(), false, false).contains("Admitted calls over time against 30"));
 }
 
 #[test]

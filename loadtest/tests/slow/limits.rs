@@ -22,6 +22,11 @@ type Counts = Arc<Mutex<HashMap<(String, u128), u64>>>;
 
 /// Several nodes that share one count, in front of a server.
 fn gateway(server: &Running, nodes: usize, admits: Admits) -> Vec<String> {
+    gateway_by("Bearer ", server, nodes, admits)
+}
+
+/// It counts by what follows `scope` in a request's headers.
+fn gateway_by(scope: &'static str, server: &Running, nodes: usize, admits: Admits) -> Vec<String> {
     let counts = Counts::default();
     let upstream = server.addr();
     let node = |_| {
@@ -31,7 +36,9 @@ fn gateway(server: &Running, nodes: usize, admits: Admits) -> Vec<String> {
         std::thread::spawn(move || {
             for stream in listener.incoming() {
                 let (counts, admits) = (counts.clone(), admits.clone());
-                std::thread::spawn(move || serve(stream.unwrap(), upstream, &counts, &admits));
+                std::thread::spawn(move || {
+                    serve(stream.unwrap(), upstream, scope, &counts, &admits)
+                });
             }
         });
         url
@@ -39,16 +46,19 @@ fn gateway(server: &Running, nodes: usize, admits: Admits) -> Vec<String> {
     (0..nodes).map(node).collect()
 }
 
-fn serve(mut client: TcpStream, upstream: SocketAddr, counts: &Counts, admits: &Admits) {
+fn serve(
+    mut client: TcpStream,
+    upstream: SocketAddr,
+    scope: &str,
+    counts: &Counts,
+    admits: &Admits,
+) {
     let mut inner = TcpStream::connect(upstream).unwrap();
     inner.set_nodelay(true).unwrap();
     client.set_nodelay(true).unwrap();
     while let Some(message) = message(&mut client) {
         let text = String::from_utf8_lossy(&message).into_owned();
-        let token = text
-            .split("Bearer ")
-            .nth(1)
-            .and_then(|t| t.split('\r').next());
+        let token = text.split(scope).nth(1).and_then(|t| t.split('\r').next());
         let token = token.unwrap_or_default().to_owned();
         if text.contains(r#""method":"tools/call""#) {
             let now = daemon_tests_support::clock::system_time()
@@ -144,6 +154,21 @@ fn a_limit_that_holds_is_exact_in_every_view_and_the_wait_is_shown() {
     }
     assert!(limits.guard_ms >= 500, "{}", limits.guard_ms);
     assert!(limits.sentence.starts_with("EXACT"), "{}", limits.sentence);
+    assert!(
+        limits
+            .sentence
+            .contains("and for agents that open a session"),
+        "{}",
+        limits.sentence
+    );
+    assert_eq!(
+        limits.keys[0].windows[0]
+            .admitted_over_time
+            .last()
+            .unwrap()
+            .1,
+        20
+    );
     assert!(stderr.contains("when a whole window begins"), "{stderr}");
     // Four windows in all, and nothing was sent outside them.
     assert_eq!(server.recorder().count("generate_image"), 80);
@@ -160,6 +185,27 @@ fn one_call_too_many_is_over() {
         "{limits:?}"
     );
     assert_eq!(limits.keys[0].windows[0].admitted, 21);
+}
+
+#[test]
+fn a_limit_for_each_session_is_over_unless_agents_are_told_to_keep_theirs() {
+    let server = start(Options::default());
+    let urls = gateway_by("mcp-session-id: ", &server, 1, Arc::new(|_| 20));
+    let options = ["--windows", "1", "--protocol", "legacy"];
+    let (code, found, _) = limits(&urls, &options);
+    assert_eq!(code, Some(1), "{found:?}");
+    assert!(
+        found.sentence.contains("may count for each session"),
+        "{}",
+        found.sentence
+    );
+    let (code, found, _) = limits(&urls, &[&options[..], &["--session-calls", "0"]].concat());
+    assert_eq!(code, Some(0), "{found:?}");
+    assert!(
+        found.sentence.contains("No agent opened a session"),
+        "{}",
+        found.sentence
+    );
 }
 
 #[test]

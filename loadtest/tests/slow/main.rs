@@ -10,3 +10,4 @@ mod limits;
 #[path = "../it/program.rs"]
 mod program;
 mod running;
+mod truth;
