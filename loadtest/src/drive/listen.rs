@@ -84,7 +84,8 @@ async fn hold(
     history: Rc<RefCell<History>>,
     live: Arc<ThreadCounters>,
 ) {
-    for attempt in 0_u64.. {
+    let mut is_first = true;
+    loop {
         let began = Instant::now();
         let mut session = None;
         let patience = client.plan.args.timeout;
@@ -93,7 +94,7 @@ async fn hold(
         history.borrow_mut().opening = began.elapsed();
         history.borrow_mut().is_open = opened.is_ok();
         live.streams_tried
-            .fetch_add(usize::from(attempt == 0), Relaxed);
+            .fetch_add(usize::from(std::mem::take(&mut is_first)), Relaxed);
         let failure = match opened {
             Ok(events) => read(events, &live).await,
             Err(failure) => failure,

@@ -111,7 +111,7 @@ fn list(text: &str) -> Result<Vec<Entry>, String> {
 
 /// Reads a table with a column `token`, also as a spreadsheet saves it. `None`: the text is none.
 fn table(text: &str) -> Option<Result<Vec<Entry>, String>> {
-    [b',', b';', b'\t'].into_iter().find_map(|delimiter| {
+    b",;\t".iter().find_map(|&delimiter| {
         let mut reader = csv::ReaderBuilder::new()
             .delimiter(delimiter)
             .comment(Some(b'#'))

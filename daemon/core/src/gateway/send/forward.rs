@@ -90,13 +90,14 @@ pub async fn forward(admitted: Admitted, recorder: Box<Recorder>) -> (Forwarded,
         let sending = poll_fn(
             |cx| match cut.unless_cut(cx, shared, caller, sending.as_mut()) {
                 Poll::Ready(sent) => Poll::Ready(sent.map_err(Ending::Cut)),
-                Poll::Pending => match cancellation.poll(cx, &decision) {
-                    // Sent after its cancellation, it would run to its end.
-                    _ if cancellation.has_come() && !may_have_arrived.is_set() => {
-                        Poll::Ready(Ok(Err(Failure::Cancelled)))
+                Poll::Pending => {
+                    let ending = cancellation.poll(cx, &decision);
+                    if cancellation.has_come() && !may_have_arrived.is_set() {
+                        // Sent after its cancellation, it would run to its end.
+                        return Poll::Ready(Ok(Err(Failure::Cancelled)));
                     }
-                    ending => ending.map(Err),
-                },
+                    ending.map(Err)
+                }
             },
         );
         unless_abandoned(&decision.left, after, pin!(sending)).await

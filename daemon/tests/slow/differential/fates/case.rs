@@ -128,7 +128,9 @@ impl Case {
         };
         let events = events
             .into_iter()
-            .map(|event| (rng.below(2) as usize, event));
+            .map(|event| (rng.below(2) as usize, event))
+            // Few servers have no sessions, and only there does leaving stop a tool.
+            .chain((!has_sessions).then_some((0, Event::Leave)));
         case.events = events
             .filter(|(agent, event)| case.allows(*agent, *event))
             .collect();
