@@ -20,7 +20,7 @@ thread_local! {
 /// It has a few slots for each call in flight.
 struct Wakers {
     slots: Vec<Option<Waiter>>,
-    free: Vec<usize>,
+    free: Vec<u32>,
 }
 
 struct Waiter {
@@ -39,7 +39,7 @@ pub enum WakeReason {
 
 /// A request's place among those that wait, from its first wait until it is dropped.
 #[derive(Default)]
-pub struct WakerSlot(Option<usize>);
+pub struct WakerSlot(Option<u32>);
 
 impl WakerSlot {
     /// Returns whether the reason may have occurred since the last call, as it has before the
@@ -50,10 +50,10 @@ impl WakerSlot {
             let at = *self.0.get_or_insert_with(|| {
                 free.pop().unwrap_or_else(|| {
                     slots.push(None);
-                    slots.len() - 1
+                    slots.len() as u32 - 1
                 })
             });
-            match &mut slots[at] {
+            match &mut slots[at as usize] {
                 Some(known) => {
                     known.waker.clone_from(waker);
                     std::mem::take(&mut known.was_woken)
@@ -79,7 +79,7 @@ impl Drop for WakerSlot {
             let _ = WAITING.try_with(|waiting| {
                 let mut waiting = waiting.borrow_mut();
                 waiting.free.push(at);
-                waiting.slots[at].take()
+                waiting.slots[at as usize].take()
             });
         }
     }

@@ -65,10 +65,8 @@ pub enum Forwarded {
 /// Sends the message and waits for the beginning of the reply.
 pub async fn forward(admitted: Admitted, recorder: Box<Recorder>) -> (Forwarded, Exchange) {
     let mut exchange = admitted.begin(recorder);
-    let began_ns = exchange.recorder.read_ns();
     exchange.recorder.forwarding();
     let decision = exchange.decision.clone();
-    let shared = decision.shared();
     let after = exchange.after_client();
     let mut cut = take(&mut exchange.progress.cut);
     let mut cancellation = CancelWatch::default();
@@ -86,9 +84,8 @@ pub async fn forward(admitted: Admitted, recorder: Box<Recorder>) -> (Forwarded,
                 send(&decision, &mut exchange, &may_have_arrived).await
             }
         });
-        let caller = &decision.caller;
-        let sending = poll_fn(
-            |cx| match cut.unless_cut(cx, shared, caller, sending.as_mut()) {
+        let sending = poll_fn(|cx| {
+            match cut.unless_cut(cx, decision.shared(), &decision.caller, sending.as_mut()) {
                 Poll::Ready(sent) => Poll::Ready(sent.map_err(Ending::Cut)),
                 Poll::Pending => {
                     let ending = cancellation.poll(cx, &decision);
@@ -98,16 +95,17 @@ pub async fn forward(admitted: Admitted, recorder: Box<Recorder>) -> (Forwarded,
                     }
                     ending.map(Err)
                 }
-            },
-        );
+            }
+        });
         unless_abandoned(&decision.left, after, pin!(sending)).await
     };
     exchange.progress.cut = cut;
     if may_have_arrived.is_set() || matches!(sent, Some(Ok(Ok(_)))) {
         exchange.progress.state = CallState::Sent;
     }
+    let began_ns = exchange.recorder.read_ns();
     let took_ns = exchange.recorder.replied().saturating_sub(began_ns);
-    shared.metrics.stage(Stage::Forward, took_ns);
+    decision.shared().metrics.stage(Stage::Forward, took_ns);
     let forwarded = match sent {
         Some(Ok(Ok(reply))) => Forwarded::Reply(reply),
         Some(Ok(Err(failure))) => settle(failure, &mut exchange),
@@ -241,6 +239,12 @@ async fn send_while_asked(
     })
 }
 
+#[cold]
+fn restarted(decision: &Decision) -> Failure {
+    let id = decision.id.as_deref();
+    LocalReply::restarted(id, decision.era, LossFound::BeforeSending).into()
+}
+
 async fn send(
     decision: &Decision,
     exchange: &mut Exchange,
@@ -248,13 +252,6 @@ async fn send(
 ) -> Result<Reply, Failure> {
     let worker = &decision.worker;
     let bounds = decision.bounds.arc();
-    let restarted = || {
-        LocalReply::restarted(
-            decision.id.as_deref(),
-            decision.era,
-            LossFound::BeforeSending,
-        )
-    };
     let first_call = &mut exchange.resources.first_call;
     let first_in = first_call.take_if(|slot| slot.begin_presumed_call());
     if let Some(slot) = first_call.take()
@@ -266,14 +263,14 @@ async fn send(
         })
         .await
     {
-        return Err(restarted().into());
+        return Err(restarted(decision));
     }
     if decision.path.is_translated
         && decision.calls_tool
         && !decision.caller.is_member
         && (decision.session.iter()).any(|session| worker.shared.sessions.take_loss_of_era(session))
     {
-        return Err(restarted().into());
+        return Err(restarted(decision));
     }
     if decision.cancelled_ns().is_some() {
         return Err(Failure::Cancelled);

@@ -35,6 +35,7 @@ use daemon_base::{
     timer::DeadlineTimer,
     view::{AddressPin, HttpTarget, HttpTransport, Server, Transport},
 };
+use futures_util::future::Either;
 use proto::http1::Fields;
 use proto_ledger::limit::Outcome;
 use std::{
@@ -305,27 +306,26 @@ impl Connection {
 
     /// Sends a message and waits for the beginning of the reply. `sent`: whether the server may have received any of it, for a
     /// caller that stops waiting.
-    pub async fn call_for(
+    pub fn call_for(
         &self,
         user: PoolUser,
         upstreams: &Upstreams,
         call: Call,
         bounds: &Bounds,
         sent: &SentFlag,
-    ) -> Result<Reply, Error> {
-        match self {
+    ) -> impl Future<Output = Result<Reply, Error>> {
+        // An `async fn` would keep a second copy of the call in the future of every request.
+        let channel = match self {
             Self::Http(target, session) => {
-                http::call_for(user, upstreams, target, session, call, bounds, sent).await
+                return Either::Left(http::call_for(
+                    user, upstreams, target, session, call, bounds, sent,
+                ));
             }
-            Self::Sse(session) => {
-                sent.set();
-                apart(|| session.channel.post(call)).await
-            }
-            Self::Stdio(process) => {
-                sent.set();
-                apart(|| process.channel.post(call)).await
-            }
-        }
+            Self::Sse(session) => &session.channel,
+            Self::Stdio(process) => &process.channel,
+        };
+        sent.set();
+        Either::Right(apart(|| channel.post(call)))
     }
 
     /// Opens the session's stream of messages that belong to no call.
