@@ -17,8 +17,10 @@ use std::{collections::BTreeSet, time::Duration};
 
 const LEGACY: &str = "2025-11-25";
 
+/// By default the last address that can be tried gets 30 seconds, which is more than a test waits.
 fn gate_with(server: Value, token: &Token) -> Gate {
-    Gate::start(&config(&json!({ "s": server }), &json!({}), &[token]))
+    let config = config(&json!({ "s": server }), &json!({}), &[token]);
+    Gate::start(&(config + "bounds: { connect_timeout: 5s }\n"))
 }
 
 fn gate_before(replicas: &Replicas) -> (Gate, Client) {

@@ -17,6 +17,8 @@ const REPLICAS: usize = 4;
 const CHANGES: usize = 6;
 /// From this long after a change, every call succeeds.
 const SETTLED: Duration = Duration::from_secs(30);
+/// After a sign of an outage two tests go before a call, and all three can meet a silent replica.
+const PATIENCES: usize = 5;
 
 struct Agent {
     name: &'static str,
@@ -123,12 +125,12 @@ fn play(seed: u64) {
             settled_rounds += usize::from(is_settled);
             let pending = agents.each_ref().map(begin_call);
             let began = clock::instant();
-            let replies = pending.map(|pending| pending.reply());
-            assert!(clock::since(began) < SETTLED, "{about}: a call hung");
+            let replies = pending.map(|pending| pending.late_reply(PATIENCES));
+            assert!(clock::since(began) < 3 * SETTLED, "{about}: a call hung");
             for (agent, mut reply) in agents.iter_mut().zip(replies) {
                 // An agent is told once that its session was lost, and then calls again.
                 if agent.home.is_none() && reply.text().contains(RESTARTED) {
-                    reply = begin_call(agent).reply();
+                    reply = begin_call(agent).late_reply(PATIENCES);
                 }
                 let replica = replica_of(&reply);
                 let told = reply.text();

@@ -79,6 +79,13 @@ impl Pending {
     pub fn reply(self) -> Reply {
         read_reply(&mut BufReader::new(self.0)).expect("a reply")
     }
+
+    /// Waits for the first byte for so many times the usual patience.
+    pub fn late_reply(self, times: usize) -> Reply {
+        let mut reader = BufReader::new(self.0);
+        let _ = (1..times).any(|_| reader.fill_buf().is_ok());
+        read_reply(&mut reader).expect("a reply")
+    }
 }
 
 /// Reads the head of a reply.
