@@ -3,13 +3,11 @@
 use super::{files_ending, none, read, root};
 use std::io::Write as _;
 
-/// Files that may hold `unsafe`: the scanner's vector instructions, the journal's mapping, and one
-/// option of sockets.
+/// Files that may hold `unsafe`: the scanner's vector instructions and the journal's mapping.
 const UNSAFE: &[&str] = &[
     "proto/src/scan/simd/neon.rs",
     "proto/src/scan/simd/x86.rs",
     "daemon/base/src/audit/journal.rs",
-    "daemon/base/src/sys/linux/sockets.rs",
 ];
 
 /// Longest Rust file, lines, the tests at its foot not counted.

@@ -1,5 +1,6 @@
 //! Linux.
 
+mod diagnostics;
 pub mod privileges;
 pub mod sockets;
 

@@ -1,12 +1,12 @@
 //! Listening sockets: one for each worker, and closed without a reset.
 
-use crate::sys::Acknowledgement;
+pub use super::diagnostics::acknowledgement;
+
 use socket2::{SockFilter, SockRef, Socket};
 use std::{
     ffi::OsStr,
     io,
     os::{
-        fd::AsRawFd as _,
         linux::net::SocketAddrExt as _,
         unix::{ffi::OsStrExt as _, net::SocketAddr},
     },
@@ -48,35 +48,6 @@ pub fn limit_unsent(connection: SockRef<'_>) -> io::Result<()> {
 /// Ends a connection whose peer has taken no data for so long, whether it is lost or does not read.
 pub fn limit_unacknowledged(connection: SockRef<'_>, silence: Duration) -> io::Result<()> {
     connection.set_tcp_user_timeout(Some(silence))
-}
-
-/// Asks the kernel what has become of the data that was written to a connection.
-#[expect(unsafe_code, reason = "no library has a safe interface for TCP_INFO")]
-pub fn acknowledgement(connection: SockRef<'_>) -> io::Result<Acknowledgement> {
-    let mut length = size_of::<libc::tcp_info>() as libc::socklen_t;
-    // SAFETY: `tcp_info` has only integers, and the kernel writes at most `length` bytes to it.
-    let (result, info) = unsafe {
-        let mut info: libc::tcp_info = std::mem::zeroed();
-        let result = libc::getsockopt(
-            connection.as_raw_fd(),
-            libc::IPPROTO_TCP,
-            libc::TCP_INFO,
-            (&raw mut info).cast(),
-            &raw mut length,
-        );
-        (result, info)
-    };
-    if result != 0 {
-        return Err(io::Error::last_os_error());
-    }
-    // A full window is probed at growing intervals, so one lost probe can stay the last for long.
-    Ok(if info.tcpi_retransmits > 0 || info.tcpi_probes > 1 {
-        Acknowledgement::Overdue
-    } else if info.tcpi_unacked > 0 || info.tcpi_backoff > 0 {
-        Acknowledgement::Awaited
-    } else {
-        Acknowledgement::Complete
-    })
 }
 
 fn set_min_ttl(socket: &Socket, ttl: u32) -> io::Result<()> {
