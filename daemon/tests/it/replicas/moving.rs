@@ -6,7 +6,9 @@ use super::{
     gate_before, in_session, replica_of,
     server::{Condition, Replicas},
 };
-use daemon_tests_support::{Client, Simulation, census::Needed, clock, nodes::RESTARTED, pause};
+use daemon_tests_support::{
+    Client, Pending, Reply, Simulation, census::Needed, clock, nodes::RESTARTED, pause,
+};
 use serde_json::json;
 use std::{
     sync::atomic::{AtomicU64, Ordering::Relaxed},
@@ -17,8 +19,11 @@ const REPLICAS: usize = 4;
 const CHANGES: usize = 6;
 /// From this long after a change, every call succeeds.
 const SETTLED: Duration = Duration::from_secs(30);
-/// After a sign of an outage two tests go before a call, and all three can meet a silent replica.
-const PATIENCES: usize = 5;
+/// Each agent makes so many calls after that.
+const SETTLED_CALLS: usize = 3;
+const CALL_PAUSE: Duration = Duration::from_secs(2);
+/// A call that takes longer waits for a silent replica, and the other agents go on meanwhile.
+const USUAL_WAIT: Duration = Duration::from_millis(100);
 
 struct Agent {
     name: &'static str,
@@ -26,6 +31,23 @@ struct Agent {
     client: Client,
     /// The replica of its session, while that has been healthy ever since the last call.
     home: Option<usize>,
+    /// Its call that is under way, and when that began.
+    call: Option<(Pending, Instant)>,
+    was_told_of_loss: bool,
+    settled_calls: usize,
+}
+
+impl Agent {
+    /// Returns the reply to its call, and when that began, if the reply has come.
+    fn take_reply(&mut self, about: &str) -> Option<(Reply, Instant)> {
+        let (pending, began) = self.call.as_mut()?;
+        let began = *began;
+        let reply = pending.reply_within(USUAL_WAIT);
+        assert!(clock::since(began) < SETTLED, "{about}: a call hung");
+        let reply = reply?;
+        self.call = None;
+        Some((reply, began))
+    }
 }
 
 #[test]
@@ -82,11 +104,15 @@ fn play(seed: u64) {
         tool,
         client,
         home: None,
+        call: None,
+        was_told_of_loss: false,
+        settled_calls: 0,
     });
     let calls = AtomicU64::new(1);
     let begin_call = |agent: &Agent| {
         let arguments = json!({ "call": calls.fetch_add(1, Relaxed), "agent": agent.name });
-        agent.client.begin_call(agent.tool, arguments)
+        let pending = agent.client.begin_call(agent.tool, arguments);
+        (pending, clock::instant())
     };
     for change in 0..CHANGES {
         // One replica is left healthy and in the name, and the others change at random.
@@ -114,26 +140,34 @@ fn play(seed: u64) {
             agent
                 .home
                 .take_if(|home| conditions[*home] != Condition::Healthy);
+            agent.settled_calls = 0;
         }
         // A server without sessions must also be found after a time without any call.
         if is_modern && below(3) == 0 {
             pause(SETTLED);
         }
-        let mut settled_rounds = 0;
-        while settled_rounds < 3 {
-            let is_settled = clock::since(changed) >= SETTLED;
-            settled_rounds += usize::from(is_settled);
-            let pending = agents.each_ref().map(begin_call);
-            let began = clock::instant();
-            let replies = pending.map(|pending| pending.late_reply(PATIENCES));
-            assert!(clock::since(began) < 3 * SETTLED, "{about}: a call hung");
-            for (agent, mut reply) in agents.iter_mut().zip(replies) {
-                // An agent is told once that its session was lost, and then calls again.
-                if agent.home.is_none() && reply.text().contains(RESTARTED) {
-                    reply = begin_call(agent).late_reply(PATIENCES);
+        // No agent waits for another, because a gateway gives up only a replica that keeps failing.
+        let is_busy = |agent: &Agent| agent.settled_calls < SETTLED_CALLS;
+        while agents.iter().any(is_busy) {
+            for agent in &mut agents {
+                if is_busy(agent) && agent.call.is_none() {
+                    agent.call = Some(begin_call(agent));
                 }
-                let replica = replica_of(&reply);
+            }
+            for agent in &mut agents {
+                let Some((reply, began)) = agent.take_reply(&about) else {
+                    continue;
+                };
                 let told = reply.text();
+                // An agent is told once that its session was lost, and then calls again.
+                agent.was_told_of_loss =
+                    agent.home.is_none() && told.contains(RESTARTED) && !agent.was_told_of_loss;
+                if agent.was_told_of_loss {
+                    continue;
+                }
+                let is_settled = began >= changed + SETTLED;
+                agent.settled_calls += usize::from(is_settled);
+                let replica = replica_of(&reply);
                 assert!(
                     replica.is_some() || !is_settled,
                     "{about}: {} {told}",
@@ -153,7 +187,7 @@ fn play(seed: u64) {
                     agent.home = replica;
                 }
             }
-            pause(Duration::from_secs(2));
+            pause(CALL_PAUSE);
         }
         // A call without a session may ask for a stream, on which its server's questions come.
         assert_needs(agents.len(), usize::MAX);

@@ -3,8 +3,9 @@
 use crate::{Connection, PATIENCE, clock};
 use serde_json::{Value, json};
 use std::{
-    io::{BufRead, BufReader, Write},
+    io::{BufRead, BufReader, Read as _, Write},
     net::SocketAddr,
+    time::Duration,
 };
 
 /// A reply, read whole.
@@ -80,11 +81,16 @@ impl Pending {
         read_reply(&mut BufReader::new(self.0)).expect("a reply")
     }
 
-    /// Waits for the first byte for so many times the usual patience.
-    pub fn late_reply(self, times: usize) -> Reply {
-        let mut reader = BufReader::new(self.0);
-        let _ = (1..times).any(|_| reader.fill_buf().is_ok());
-        read_reply(&mut reader).expect("a reply")
+    pub fn head(self) -> Reply {
+        read_head(&mut BufReader::new(self.0)).expect("the head of a reply")
+    }
+
+    /// The reply, if it begins within this time of a simulation.
+    pub fn reply_within(&mut self, patience: Duration) -> Option<Reply> {
+        let mut first = [0];
+        self.0.read_within(patience, &mut first).ok()?;
+        let mut reader = BufReader::new(first.chain(&mut self.0));
+        Some(read_reply(&mut reader).expect("a reply"))
     }
 }
 

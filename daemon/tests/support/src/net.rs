@@ -7,6 +7,7 @@ use std::{
     net::{SocketAddr, TcpListener, TcpStream, UdpSocket},
     sync::Arc,
     thread,
+    time::Duration,
 };
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream},
@@ -54,11 +55,12 @@ impl Connection {
     }
 }
 
-fn patiently<T: Send + 'static>(
+fn within<T: Send + 'static>(
+    patience: Duration,
     event: impl Future<Output = io::Result<T>> + Send + 'static,
 ) -> io::Result<T> {
     let shared = simulation::current().expect("a connection in memory stays on its test's thread");
-    let outcome = shared.wait(async { timeout(PATIENCE, event).await? });
+    let outcome = shared.wait(async move { timeout(patience, event).await? });
     outcome.unwrap_or(Err(io::ErrorKind::BrokenPipe.into()))
 }
 
@@ -73,17 +75,24 @@ async fn readable(socket: TcpStream) -> io::Result<()> {
 
 impl Read for Connection {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        self.read_within(PATIENCE, buffer)
+    }
+}
+
+impl Connection {
+    /// Outside of a simulation, the socket's own timeout takes the place of `patience`.
+    pub fn read_within(&mut self, patience: Duration, buffer: &mut [u8]) -> io::Result<usize> {
         match self {
             Self::Socket(socket) => {
                 if simulation::current().is_some() {
-                    patiently(readable(socket.try_clone()?))?;
+                    within(patience, readable(socket.try_clone()?))?;
                 }
                 socket.read(buffer)
             }
             Self::Memory(stream) => {
                 let stream = stream.clone();
                 let mut bytes = vec![0; buffer.len().min(64 << 10)];
-                let (count, bytes) = patiently(async move {
+                let (count, bytes) = within(patience, async move {
                     let count = stream.lock().await.read(&mut bytes).await?;
                     Ok((count, bytes))
                 })?;
@@ -101,7 +110,9 @@ impl Write for Connection {
             Self::Memory(stream) => {
                 let stream = stream.clone();
                 let copy = bytes.to_vec();
-                patiently(async move { stream.lock().await.write_all(&copy).await })?;
+                within(PATIENCE, async move {
+                    stream.lock().await.write_all(&copy).await
+                })?;
                 Ok(bytes.len())
             }
         }
