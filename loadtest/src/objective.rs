@@ -126,7 +126,8 @@ impl Objective {
         if !too_many.is_empty() {
             return Finding::Errors(too_many.join(", "));
         }
-        let (mut measured, mut missed) = (Vec::new(), Vec::new());
+        let mut measured = Vec::new();
+        let mut missed = Vec::new();
         for (quantile, bound) in &self.latencies {
             let value = good.quantile(*quantile);
             let name = match *quantile {

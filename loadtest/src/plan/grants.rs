@@ -124,8 +124,8 @@ fn table(text: &str) -> Option<Result<Vec<Entry>, String>> {
                 .iter()
                 .position(|cell| cell.eq_ignore_ascii_case(name))
         };
-        let id = column("id");
-        let token = column("token").filter(|_| id.is_some())?;
+        let id = column("id")?;
+        let token = column("token")?;
         let entry = |row: csv::StringRecord| {
             let line = row.position().map_or(0, csv::Position::line);
             let cell = |at| {
@@ -134,7 +134,7 @@ fn table(text: &str) -> Option<Result<Vec<Entry>, String>> {
                     .map(str::to_owned)
             };
             let token = cell(token).ok_or(format!("line {line}: the column `token` is empty"))?;
-            let name = id.and_then(cell);
+            let name = cell(id);
             Ok(Entry { line, name, token })
         };
         // Text has no invalid rows. Each command that appends to the file prints the heading again.

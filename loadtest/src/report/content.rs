@@ -345,12 +345,17 @@ fn windows(limits: &Limits) -> Table {
         .map(|(key, window)| {
             let (word, sign) = limit_charts::verdict(window.verdict);
             let positive = |n: u64| Some(n).filter(|n| *n > 0);
+            let reconnecting = if limits.rolling {
+                None
+            } else {
+                window.reconnecting
+            };
             json!({
                 "window (UTC)": format::moment(window.starts_ms),
                 "key": key,
                 "verdict": format!("{sign} {word}"),
                 "admitted": window.admitted,
-                "in new sessions": window.reconnecting.filter(|_| !limits.rolling).map(|calls| calls.admitted),
+                "in new sessions": reconnecting.map(|calls| calls.admitted),
                 "upstream": window.admitted_upstream,
                 "audit": window.admitted_audit,
                 "refused": window.refused,

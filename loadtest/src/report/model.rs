@@ -118,7 +118,8 @@ pub fn together(rounds: &[Round]) -> Round {
     };
     let intended = rounds.first().and_then(|first| first.rate_intended);
     all.rate_intended = intended.filter(|_| rounds.iter().all(|r| r.rate_intended == intended));
-    let (mut targets, mut calls) = (BTreeMap::new(), BTreeMap::new());
+    let mut targets = BTreeMap::new();
+    let mut calls = BTreeMap::new();
     let mut cpu_s = 0.0;
     for round in rounds {
         all.seconds += round.seconds;

@@ -321,9 +321,11 @@ impl Trial {
 
     /// `agreement.rs` has the upper bound, which needs the server's own delays.
     fn check_latencies(&mut self) {
-        let (seen, recorded) = (self.answers(), self.server.recorder().latency());
+        let seen = self.answers();
+        let recorded = self.server.recorder().latency();
         for quantile in [0.5, 0.9, 0.99] {
-            let (seen, recorded) = (seen.quantile(quantile), recorded.quantile(quantile));
+            let seen = seen.quantile(quantile);
+            let recorded = recorded.quantile(quantile);
             self.expect(
                 seen >= recorded - recorded / 500,
                 format!("{quantile}: {seen} ns, but {recorded} at the server"),

@@ -65,9 +65,9 @@ fn every_call_has_the_same_fate_as_directly() {
             send(*address, &request).status == 200
         });
     }
+    let compare = &|scene| Scene::compare(scene, &nodes, &addresses, &key);
     let mut faults: Vec<_> = std::thread::scope(|scope| {
-        let (nodes, addresses, key) = (&nodes, &addresses, &key);
-        let start = |scene| scope.spawn(move || Scene::compare(scene, nodes, addresses, key));
+        let start = |scene| scope.spawn(move || compare(scene));
         let threads: Vec<_> = scenes.iter().map(start).collect();
         threads
             .into_iter()
