@@ -67,6 +67,7 @@ impl Gateway {
     /// Closes what calls have used, and stores what they have left.
     async fn settle(&self) {
         let shared = &self.shared;
+        let leaving_sessions = shared.sessions.hand_over();
         shared.sessions.release_all();
         shared.stdio.close().await;
         shared.audit.close().await;
@@ -78,7 +79,9 @@ impl Gateway {
                 copies.end().await;
             }
         };
-        if let (_, Err(_), ()) = tokio::join!(returning, storing, handing_over) {
+        if let (_, Err(_), (), ()) =
+            tokio::join!(returning, storing, handing_over, leaving_sessions)
+        {
             tracing::warn!("the cluster has not stored the last pins and marks in time");
         }
         if let Some(spans) = &shared.spans {

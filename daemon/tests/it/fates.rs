@@ -1,43 +1,86 @@
 //! The ends of calls that the servers of `slow/differential/fates` do not have.
 
 use daemon_tests_support::{
-    calls::command, played::played, scripted::reply, setups::merged_lists::gate, *,
+    calls::{Open, command, config},
+    played::{Played, played},
+    scripted::reply,
+    setups::merged_lists::gate,
+    *,
 };
+use rustix::process::Signal;
 use serde_json::json;
-use std::sync::{
-    Arc,
-    atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
+    },
+    time::Duration,
 };
 
-#[test]
-fn a_call_that_is_cancelled_while_its_server_is_tested_is_not_sent() {
-    let calls = Arc::new(AtomicUsize::new(0));
-    let [is_tested, may_pass] = [(); 2].map(|()| Arc::new(AtomicBool::new(false)));
-    let server = played(false, {
-        let (calls, is_tested, may_pass) = (calls.clone(), is_tested.clone(), may_pass.clone());
-        move |asked| match asked.method {
-            "tools/call" if calls.fetch_add(1, Relaxed) == 0 => {
+/// A Legacy server whose first tool call gets 504, and which holds back the test that follows.
+#[derive(Default)]
+struct Doubted {
+    calls: AtomicUsize,
+    is_tested: AtomicBool,
+    may_pass: AtomicBool,
+}
+
+impl Doubted {
+    fn start() -> (Arc<Self>, Played) {
+        let doubted = Arc::<Self>::default();
+        let state = doubted.clone();
+        let server = played(false, move |asked| match asked.method {
+            "tools/call" if state.calls.fetch_add(1, Relaxed) == 0 => {
                 reply(asked.stream, "504 Gateway Timeout", "text/plain", "");
             }
-            "ping" => {
-                is_tested.store(true, Relaxed);
-                eventually("the test may pass", || may_pass.load(Relaxed));
+            "ping" if state.calls.load(Relaxed) > 0 => {
+                state.is_tested.store(true, Relaxed);
+                eventually("the test may pass", || state.may_pass.load(Relaxed));
                 asked.result(json!({}));
             }
             _ => asked.text("done"),
-        }
-    });
+        });
+        (doubted, server)
+    }
+
+    fn await_test(&self) {
+        eventually("the server is tested", || self.is_tested.load(Relaxed));
+    }
+}
+
+#[test]
+fn a_call_that_is_cancelled_while_its_server_is_tested_is_not_sent() {
+    let (doubted, server) = Doubted::start();
     let (gate, token) = gate(&json!({ "s": server.entry() }), "");
     let mut client = gate.client("s", &token);
     client.initialize("2025-11-25");
     assert_eq!(client.legacy_call("t", json!({})).status, 504);
     let call = client.begin_call("t", json!({}));
-    eventually("the server is tested", || is_tested.load(Relaxed));
+    doubted.await_test();
     let notice = json!({ "jsonrpc": "2.0", "method": "notifications/cancelled", "params": { "requestId": 1 } });
     client.post(notice.to_string().as_bytes());
-    may_pass.store(true, Relaxed);
+    doubted.may_pass.store(true, Relaxed);
     assert_eq!(call.reply().text(), "");
-    assert_eq!(calls.load(Relaxed), 1);
+    assert_eq!(doubted.calls.load(Relaxed), 1);
+}
+
+#[test]
+fn a_bridged_call_whose_client_leaves_while_its_server_is_tested_is_refunded() {
+    let (doubted, server) = Doubted::start();
+    let token = new_token();
+    let limit = json!({ "counter": "c", "window": "day", "max": 9, "scope": "grant" });
+    let tools = json!({ "t": { "limits": [limit] } });
+    let gate = Gate::start(&config(&json!({ "s": server.entry() }), &tools, &[&token]));
+    let client = gate.client("s", &token);
+    assert_eq!(client.call("t", json!({})).status, 504);
+    let call = client.begin_call("t", json!({}));
+    doubted.await_test();
+    drop(call);
+    let records = gate.audit(2, |record| record["tool"] == "t");
+    doubted.may_pass.store(true, Relaxed);
+    assert_eq!(records[0]["limits"][0]["settled"], "charged");
+    assert_eq!(records[1]["limits"][0]["settled"], "refunded");
+    assert_eq!(doubted.calls.load(Relaxed), 1);
 }
 
 #[test]
@@ -48,4 +91,36 @@ fn a_late_result_of_a_command_is_json() {
     let reply = client.legacy_call("slow", json!({ "ms": 2_500 }));
     assert_eq!(reply.header("content-type"), Some("application/json"));
     assert!(reply.text().contains("waited 2500 ms"), "{reply:?}");
+}
+
+#[test]
+fn a_silent_call_to_a_command_becomes_a_stream_only_if_its_session_has_none() {
+    let _simulation = Simulation::beside_processes();
+    let (gate, token) = gate(&json!({ "s": command() }), "");
+    for (has_stream, media) in [(true, "application/json"), (false, "text/event-stream")] {
+        let mut client = gate.client("s", &token);
+        client.initialize("2025-11-25");
+        let mut stream = has_stream.then(|| Open::new(&client, "GET", &[], ""));
+        stream.iter_mut().for_each(Open::begin);
+        let call = client.begin_call("slow", json!({ "ms": 60_000 }));
+        let head = skipping(|| call.head());
+        assert_eq!(head.header("content-type"), Some(media));
+    }
+}
+
+#[test]
+fn another_node_ends_the_shared_session_of_a_node_that_has_stopped() {
+    let _simulation = Simulation::beside_processes();
+    let server = played(false, |asked| asked.text("done"));
+    let token = new_token();
+    let files = config(&json!({ "s": server.entry() }), &json!({}), &[&token]);
+    let mut nodes = nodes::voter_and_two_clients(&(files + "bounds: { session_life: 30s }\n"));
+    assert_eq!(nodes[1].call("s", &token).status, 200);
+
+    let mut stopped = nodes[1].gate.take().unwrap();
+    stopped.signal(Signal::INT);
+    assert_eq!(stopped.wait(), Some(0));
+    assert_eq!(server.ended.load(Relaxed), 0, "its agent may return");
+    pause(Duration::from_secs(35));
+    eventually("the session is ended", || server.ended.load(Relaxed) == 1);
 }

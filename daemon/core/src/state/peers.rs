@@ -60,6 +60,9 @@ pub struct Preface {
     /// No request follows: the nodes exchange the totals of days.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_for_totals: bool,
+    /// No request follows: the first node stops, and leaves its shared sessions to this one.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub hands_over_sessions: bool,
     #[serde(default)]
     pub lister: Lister,
 }
@@ -103,6 +106,7 @@ impl Preface {
             ended_session: None,
             server_news: None,
             is_for_totals: false,
+            hands_over_sessions: false,
             lister: Lister::Modern,
         }
     }

@@ -53,6 +53,14 @@ pub async fn accept_peers(worker: Rc<Worker>, connections: Arc<Connections>) {
                 }
                 return;
             }
+            if preface.hands_over_sessions {
+                if let Some(view) = worker.shared.views.load() {
+                    let taking = worker.shared.sessions.take_over(&mut relayed.stream, &view);
+                    let _ = timeout(bounds.body_timeout, taking).await;
+                    let _ = timeout(bounds.body_timeout, delivered).await;
+                }
+                return;
+            }
             if preface.is_admin {
                 return worker.shared.peers.pass_to_admin(relayed);
             }

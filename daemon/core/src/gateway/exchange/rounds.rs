@@ -209,7 +209,12 @@ impl Round {
             }
             ServerLink::Bridge(bridge) => {
                 bridge
-                    .call(call, (self.requester)(), context.clone())
+                    .call(
+                        call,
+                        (self.requester)(),
+                        context.clone(),
+                        &SentFlag::default(),
+                    )
                     .await?
             }
         };

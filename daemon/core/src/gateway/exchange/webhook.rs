@@ -67,7 +67,9 @@ impl Unsubscription {
             }
             ServerLink::Bridge(bridge) => {
                 requester.method = method.into();
-                bridge.call(call, requester, context.clone()).await?
+                bridge
+                    .call(call, requester, context.clone(), &SentFlag::default())
+                    .await?
             }
         };
         let mut messages = Messages::of(reply, context.bounds.reply_bytes, context.budget());

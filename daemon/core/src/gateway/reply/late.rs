@@ -12,8 +12,8 @@ use super::{
     stream::{self, Framing, KEEP_ALIVE},
 };
 use crate::{
-    gateway::exchange::{Exchange, ExchangeKind},
-    servers::upstream::Body,
+    gateway::exchange::{Exchange, ExchangeKind, ServerPath},
+    servers::upstream::{Body, Connection},
 };
 use bytes::Bytes;
 use daemon_base::{clock, net::http_io::Response};
@@ -28,6 +28,11 @@ pub(super) fn may_become_json(exchange: &Exchange) -> bool {
         exchange.decision.kind,
         ExchangeKind::Request | ExchangeKind::List { .. }
     )
+}
+
+fn may_get_other_messages(path: &ServerPath) -> bool {
+    let connection = path.client.as_ref().map(|client| &client.connection);
+    path.may_send_events || connection.is_some_and(Connection::sends_all_on_replies)
 }
 
 /// `head` is that of the event stream.
@@ -53,7 +58,7 @@ pub(super) async fn respond(
         Ok(None) => false,
         Ok(Some(_)) | Err(_) => {
             events.begin_with(COMMENT);
-            !decision.path.may_send_events
+            !may_get_other_messages(&decision.path)
         }
     };
     if is_json {

@@ -415,8 +415,10 @@ async fn send_otherwise(
             if !matches!(decision.task, TaskRole::None) {
                 exchange.resources.link = Some(ServerLink::Bridge(bridge.clone()));
             }
-            may_have_arrived.set();
-            Ok(bridge.call(call, requester, access.context()).await?)
+            let context = access.context();
+            Ok(bridge
+                .call(call, requester, context, may_have_arrived)
+                .await?)
         }
         Outgoing::Answer(key, call) if decision.era == Era::Modern => {
             let resumed = shared.waiting.resume(key, call, &access.context()).await;

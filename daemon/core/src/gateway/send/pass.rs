@@ -71,11 +71,6 @@ pub enum PassError {
 impl Passed<'_> {
     fn preface(&self, context: &RequestContext) -> Preface {
         Preface {
-            is_admin: false,
-            is_for_totals: false,
-            moved_session: None,
-            ended_session: None,
-            server_news: None,
             lister: context.lister,
             client: context.connection.peer,
             hops: context
@@ -83,6 +78,7 @@ impl Passed<'_> {
                 .via
                 .map_or(1, |via| via.hops.saturating_add(1)),
             continues_call: self.continues_call,
+            ..Preface::of_node()
         }
     }
 

@@ -10,6 +10,7 @@ mod claims;
 mod detached;
 mod find;
 mod forgotten;
+mod hand_over;
 mod id;
 mod life;
 mod listers;

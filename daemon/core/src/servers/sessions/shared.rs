@@ -3,7 +3,8 @@
 //! No client can end such a session, so the node must. The session outlasts its bridge, because an
 //! agent that returns after a pause expects its state, and the next bridge takes the session over.
 //! It is ended once nobody can come back to it: the ledger has forgotten it after
-//! `bounds.session_life`, another session has replaced it, or it never had any state.
+//! `bounds.session_life`, another session has replaced it, or it never had any state. A node that
+//! stops leaves that duty to another one (`hand_over`).
 
 use super::{
     Sessions, Slot,
@@ -14,7 +15,7 @@ use daemon_base::{bounds::Bounds, clock, lock, tasks::spawn};
 use proto_ledger::location::LocationKey;
 use std::{
     sync::{Arc, Mutex, Weak},
-    time::Instant,
+    time::{Duration, Instant},
 };
 
 /// Beyond so many, the oldest sessions without a bridge are ended early.
@@ -30,7 +31,19 @@ struct SharedSession {
     /// It lives for as long as it takes calls or has some.
     bridge: Weak<Bridge>,
     bridge_seen: Instant,
+    /// For how long it had been unused when another node handed it over.
+    unused_before: Duration,
     prospect: Prospect,
+}
+
+impl SharedSession {
+    fn unused(&self) -> Duration {
+        if self.bridge.strong_count() > 0 {
+            return Duration::ZERO;
+        }
+        self.unused_before
+            .saturating_add(clock::since(self.bridge_seen))
+    }
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -60,11 +73,46 @@ impl SharedSessions {
             client: bridge.client.clone(),
             bridge: Arc::downgrade(bridge),
             bridge_seen: clock::instant(),
+            unused_before: Duration::ZERO,
             prospect: if slot.is_local {
                 Prospect::EndsWithBridge
             } else {
                 Prospect::Resumable
             },
+        });
+    }
+
+    /// Describes each session that agents can go on with elsewhere, given for how long it has been
+    /// unused.
+    pub(super) fn resumable<T>(
+        &self,
+        describe: impl Fn(LocationKey, &Client, Duration) -> Option<T>,
+    ) -> Vec<T> {
+        let sessions = lock(&self.0);
+        let resumable = sessions
+            .iter()
+            .filter(|session| session.prospect == Prospect::Resumable);
+        resumable
+            .filter_map(|session| describe(session.key, &session.client, session.unused()))
+            .collect()
+    }
+
+    /// Notes a session of a node that stops.
+    pub(super) fn inherit(&self, key: LocationKey, client: Client, unused: Duration) {
+        let mut sessions = lock(&self.0);
+        let id = client.connection.session_id();
+        let is_known =
+            |known: &SharedSession| known.key == key && known.client.connection.session_id() == id;
+        if sessions.iter().any(is_known) {
+            return;
+        }
+        sessions.push(SharedSession {
+            key,
+            client,
+            bridge: Weak::new(),
+            bridge_seen: clock::instant(),
+            unused_before: unused,
+            prospect: Prospect::Resumable,
         });
     }
 
@@ -80,19 +128,18 @@ impl SharedSessions {
 impl Sessions {
     /// Abandons the shared sessions to which nobody can come back.
     pub(super) fn abandon_unused(&self, bounds: &Bounds) {
-        let now = clock::instant();
         let mut sessions = lock(&self.shared.0);
         let mut surplus = sessions.len().saturating_sub(SESSIONS_MAX);
         let unused = sessions.extract_if(.., |session| {
             if session.bridge.strong_count() > 0 {
-                session.bridge_seen = now;
+                session.bridge_seen = clock::instant();
                 return false;
             }
             let is_surplus = surplus > 0;
             surplus = surplus.saturating_sub(1);
             is_surplus
                 || session.prospect == Prospect::EndsWithBridge
-                || now >= session.bridge_seen + bounds.session_life
+                || session.unused() >= bounds.session_life
         });
         for session in unused {
             let peers = self.peers.clone();

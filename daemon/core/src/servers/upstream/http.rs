@@ -4,7 +4,7 @@ mod authorized;
 mod cookies;
 pub mod credentials;
 mod last_try;
-mod outage;
+pub(super) mod outage;
 mod probe;
 pub(super) mod redirect;
 mod replicas;
@@ -87,6 +87,7 @@ pub(super) async fn call_for(
     {
         let doubted = outage::DoubtedCall {
             call: &call,
+            version: call.headers.get(FieldName::McpProtocolVersion),
             user,
             upstreams,
             target,

@@ -368,6 +368,13 @@ impl Connection {
             .is_some_and(|channel| channel.router.shut_reason().is_some())
     }
 
+    /// Whether the server's messages that belong to no request travel on the reply to one, because
+    /// the client has no stream for its session.
+    pub fn sends_all_on_replies(&self) -> bool {
+        self.channel()
+            .is_some_and(|channel| !channel.router.has_get())
+    }
+
     /// Whether releasing it would cut a request.
     pub fn has_calls(&self) -> bool {
         self.channel()

@@ -152,9 +152,6 @@ impl BridgedCall {
     /// The status and the response for the client.
     async fn respond(&mut self) -> Result<(StatusCode, Vec<u8>), Stop> {
         let server_era = self.bridge.client.era();
-        if self.requester.method == "tools/call" {
-            self.bridge.prepare_tool_call(&self.context).await?;
-        }
         if bridge::may_ask(&self.requester.method) {
             self.bridge.listen_for_call(&self.context).await;
         }

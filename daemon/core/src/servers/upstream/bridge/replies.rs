@@ -61,9 +61,9 @@ impl<'a> Replies<'a> {
         context: &'a Context,
     ) -> Result<Self, Error> {
         let was_sent = SentFlag::default();
-        let (user, upstreams) = (context.pool_user(), &context.upstreams);
+        let user = context.pool_user();
         let reply = (bridge.client.connection)
-            .call_for(user, upstreams, call, &context.bounds, &was_sent)
+            .call_for(user, &context.upstreams, call, &context.bounds, &was_sent)
             .await?;
         let status = reply.status;
         if may_be_mismatch(status) && Box::pin(bridge.client.is_lost(&reply, context)).await {

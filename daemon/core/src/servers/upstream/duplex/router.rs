@@ -199,6 +199,11 @@ impl Router {
         self.trim_waiting(&mut state);
     }
 
+    pub fn has_get(&self) -> bool {
+        let state = lock(&self.state);
+        state.get.as_ref().is_some_and(|get| !get.is_closed())
+    }
+
     /// A message of Tollgate's own for the session's stream, if one is open and has room.
     pub fn inject(&self, message: &Bytes) -> bool {
         let get = lock(&self.state).get.clone();

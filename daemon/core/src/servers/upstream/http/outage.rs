@@ -8,8 +8,8 @@
 
 use super::{Sending, SessionId, replicas::is_unavailable, request, session_hash};
 use crate::servers::upstream::{
-    Call, Error, ErrorKind, Reply, SentFlag, Upstreams,
-    client::busy_detail,
+    Call, Connection, Context, Error, ErrorKind, Reply, SentFlag, Upstreams,
+    client::{Client, busy_detail},
     messages::{self, Messages},
 };
 use bytes::Bytes;
@@ -59,9 +59,31 @@ pub(super) fn note(target: &HttpTarget, session: &SessionId, outcome: &Result<Re
     }
 }
 
+/// Runs the test that a tool call of the bridge must wait for, if there is one.
+pub async fn test_before(call: &Call, client: &Client, context: &Context) -> Result<(), Error> {
+    let Connection::Http(target, session) = &client.connection else {
+        return Ok(());
+    };
+    let Some(test) = target.observed.outage_signs.needed_test(|| key(session)) else {
+        return Ok(());
+    };
+    let doubted = DoubtedCall {
+        call,
+        version: Some(client.version),
+        user: context.pool_user(),
+        upstreams: &context.upstreams,
+        target,
+        session,
+        bounds: &context.bounds,
+    };
+    Box::pin(doubted.test(test)).await
+}
+
 /// A call that waits for a test of its server.
 pub(super) struct DoubtedCall<'a> {
     pub call: &'a Call,
+    /// The version of MCP in which the server gets it.
+    pub version: Option<&'a str>,
     pub user: PoolUser,
     pub upstreams: &'a Upstreams,
     pub target: &'a HttpTarget,
@@ -73,13 +95,14 @@ impl DoubtedCall<'_> {
     /// Fails if the call must not be sent. A server that leaves the test unanswered gets the call
     /// with half of its time left.
     pub(super) async fn test(&self, test: OutageTest) -> Result<(), Error> {
-        let version = self.call.headers.get(FieldName::McpProtocolVersion);
-        let is_modern = version.is_some_and(|version| MODERN.contains(&version));
+        let is_modern = self
+            .version
+            .is_some_and(|version| MODERN.contains(&version));
         let greeting = if is_modern { "server/discover" } else { "ping" };
         let testing = async {
             // A server may fail at any method that it does not know, but it knows the second.
-            if self.ask(greeting, version, is_modern).await.is_err() {
-                self.ask("tools/list", version, is_modern).await?;
+            if self.ask(greeting, is_modern).await.is_err() {
+                self.ask("tools/list", is_modern).await?;
             }
             Ok::<(), Error>(())
         };
@@ -90,8 +113,8 @@ impl DoubtedCall<'_> {
         Ok(())
     }
 
-    async fn ask(&self, method: &str, version: Option<&str>, is_modern: bool) -> Result<(), Error> {
-        let mut headers = messages::headers(version);
+    async fn ask(&self, method: &str, is_modern: bool) -> Result<(), Error> {
+        let mut headers = messages::headers(self.version);
         let mut body = mcp::request(&clock::message_id().to_string(), method, &json!({}));
         if is_modern {
             headers.insert(FieldName::McpMethod, method);
