@@ -1,6 +1,7 @@
 //! `tollgate-loadtest compare`: whether two results differ by more than their rounds differ among themselves.
 
 mod regression;
+mod series;
 mod stats;
 
 use crate::{
@@ -8,7 +9,7 @@ use crate::{
     report::{
         self,
         content::Part,
-        model::{self, Figures, QUANTILES, Run},
+        model::{self, QUANTILES, Run},
         table::Table,
         text,
     },
@@ -17,6 +18,7 @@ use crate::{
 use regression::Better;
 use serde::Serialize;
 use serde_json::json;
+use series::{Show, call_series, replies_needed, whole_series};
 use stats::Ratio;
 use std::{path::PathBuf, process::ExitCode};
 
@@ -157,20 +159,25 @@ pub fn compare(a: &[Run], b: &[Run], confidence: f64) -> Result<Comparison, Stri
         let figures = runs.iter().map(|run| &*run.rounds);
         figures.collect::<Vec<_>>().concat()
     });
-    let readings = readings(&[&*of_a, &*of_b].concat()).into_iter();
-    let figures = readings.map(|(name, show, read, better)| {
-        let [a, b] = [&of_a, &of_b].map(|figures| figures.iter().map(&read).collect::<Vec<_>>());
-        let worse_by = better.worse_by(&a, &b, |a, b| ratio(a, b, confidence));
-        let ratio = ratio(&a, &b, confidence);
+    let mut all = whole_series(&of_a, &of_b);
+    all.extend(call_series(a, b));
+    let in_all = regression::failures_worse_by(&rounds_a, &rounds_b, confidence);
+    let figures = all.into_iter().map(|series| {
+        let [a, b] = &series.values;
+        let by_rounds = series.better.worse_by(a, b, |a, b| ratio(a, b, confidence));
+        let ratio = ratio(a, b, confidence);
         Figure {
-            name,
-            a: middle(&a),
-            b: middle(&b),
+            name: series.name,
+            a: middle(a),
+            b: middle(b),
             ratio: ratio.map(|r| r.ratio),
             interval: ratio.and_then(|r| r.interval),
-            verdict: verdict(ratio, &a, &b),
-            show,
-            worse_by,
+            verdict: verdict(ratio, a, b),
+            show: series.show,
+            worse_by: match series.better {
+                Better::Rarer => by_rounds.map(|factor| factor.max(in_all)),
+                Better::Higher | Better::Lower | Better::Neither => by_rounds,
+            },
         }
     });
     Ok(Comparison {
@@ -199,50 +206,6 @@ fn alternated(a: &[Round], b: &[Round]) -> bool {
             let before = ends(&a[at - 1]).max(ends(&b[at - 1]));
             before <= a[at].started_ms.min(b[at].started_ms) as f64
         })
-}
-
-type Read = Box<dyn Fn(&Figures) -> f64>;
-type Show = fn(f64) -> String;
-
-/// What is compared: a name, how it is written, how it is read from a round's figures, and
-/// which way is better.
-fn readings(rounds: &[Figures]) -> Vec<(String, Show, Read, Better)> {
-    let mut all: Vec<(String, Show, Read, Better)> = vec![
-        (
-            "good replies a second".into(),
-            |rate| format!("{}/s", format::number(rate)),
-            Box::new(|f| f.ok_second),
-            Better::Higher,
-        ),
-        (
-            "share of failures".into(),
-            |share| format!("{} %", format::number(share * 100.0)),
-            Box::new(|f| f.failed_share),
-            Better::Rarer,
-        ),
-    ];
-    for (name, quantile) in QUANTILES {
-        if rounds.iter().all(|f| f.ok >= replies_needed(quantile)) {
-            all.push((
-                format!("{name} of good replies"),
-                |ns| format::latency(ns as u64),
-                Box::new(|f| f.latency_ns[name].as_f64().unwrap_or_default()),
-                Better::Lower,
-            ));
-        }
-    }
-    all.push((
-        "client CPU a request".into(),
-        |us| format!("{} µs", format::number(us)),
-        Box::new(|f| f.client_cpu_us_request),
-        Better::Neither,
-    ));
-    all
-}
-
-/// A percentile that no ten replies lie beyond is chance.
-fn replies_needed(quantile: f64) -> u64 {
-    (10.0 / (1.0 - quantile)).round() as u64
 }
 
 fn middle(values: &[f64]) -> f64 {
@@ -379,7 +342,7 @@ fn table(found: &Comparison) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::result::Document;
+    use crate::result::{CallResult, Class, Document};
 
     const FIXTURE: &str = include_str!("../tests/data/result.json");
 
@@ -465,6 +428,35 @@ mod tests {
             beyond(0.1, &result(1, 8_000, 1, 9.0))
                 .unwrap_err()
                 .contains("--rounds")
+        );
+    }
+
+    #[test]
+    fn a_rare_call_that_is_slower_is_a_regression() {
+        let with_calls = |from, ns: u64| {
+            let mut document = result(6, from, 20_000, 1.0);
+            let entry = document.config.mix[0].clone();
+            document.config.mix = vec![entry; 2];
+            document.config.mix[1].arguments = "rare".into();
+            for round in &mut document.rounds {
+                let mut latency = round.classes[0].latency.clone();
+                latency.buckets = vec![(ns, 30)];
+                latency.count = 30;
+                latency.max = ns;
+                round.calls = vec![CallResult {
+                    call: 1,
+                    classes: [(Class::Ok, 30)].into(),
+                    latency,
+                    ..CallResult::default()
+                }];
+            }
+            document
+        };
+        let found = compared(&with_calls(0, 1_000), &with_calls(8_000, 4_000));
+        let names = regression::beyond(0.2, &found).unwrap();
+        assert!(
+            matches!(&names[..], [name] if name.contains("rare")),
+            "{names:?}"
         );
     }
 

@@ -1,4 +1,10 @@
 //! A load tester for MCP endpoints, and a test of whether their limits are exact. A run writes a [`result::Document`].
+//!
+//! [`cli`] reads the command. For [`run`], `plan` turns the flags into what is sent, `preflight`
+//! tries the target once, and [`drive`] sends the load and measures it. `ramp` searches for the
+//! highest rate that meets an `objective`. [`limits`] tests whether a limit holds.
+//!
+//! [`report`] and [`compare`] only read documents, so they work for those of earlier runs too.
 
 #![expect(
     clippy::disallowed_methods,

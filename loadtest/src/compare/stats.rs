@@ -49,6 +49,15 @@ pub fn unpaired(a: &[f64], b: &[f64], confidence: f64) -> Option<Ratio> {
     Some(around(mean_b - mean_a, half))
 }
 
+/// The interval of a count of rare events. The square root of such a count has a standard
+/// deviation of about one half (Bartlett, "The square root transformation in analysis of variance", 1936).
+pub fn count_interval(count: f64, confidence: f64) -> [f64; 2] {
+    let half = t_quantile(confidence, 1_000.0) / 2.0;
+    let low = (count.sqrt() - half).max(0.0);
+    let high = (count + 1.0).sqrt() + half;
+    [low * low, high * high]
+}
+
 fn logarithms(values: &[f64]) -> Option<Vec<f64>> {
     let logs = values.iter().map(|value| {
         let log = value.ln();
