@@ -168,6 +168,8 @@ pub struct AccessSummary {
     pub name: String,
     pub origin: DefinedIn,
     pub text: String,
+    /// The servers that it has now.
+    pub servers: Vec<String>,
     /// Its patterns and exceptions that match no server.
     pub unmatched: Vec<String>,
 }

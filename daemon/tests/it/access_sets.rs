@@ -139,6 +139,24 @@ fn grants_follow_a_set_of_the_cluster_and_the_servers_that_it_matches() {
 }
 
 #[test]
+fn a_server_is_not_reported_as_taken_while_a_set_has_it() {
+    let upstream = upstream();
+    let gate = Gate::start(&(servers(&upstream.url(), &["docs"]) + POLICIES));
+    let run = |line: &str| ask(&gate, &line.split(' ').collect::<Vec<_>>());
+    done(run("access put staff --server do*=open"));
+    let token = done(run("grant create --id g --access staff"));
+    let refusal = "its access set `staff` has the server `docs`";
+    assert!(failed(run("grant set g --without docs")).contains(refusal));
+
+    done(run("grant set g --server docs=shut"));
+    assert!(failed(run("grant set g --without docs")).contains(refusal));
+    assert_eq!(outcome(&gate, "docs", &token), "default");
+
+    done(run("grant set g --without docs --access"));
+    assert_eq!(outcome(&gate, "docs", &token), "403");
+}
+
+#[test]
 fn apply_opens_no_server_on_its_way_and_sees_a_new_order_of_patterns() {
     let _simulation = Simulation::beside_processes();
     let upstream = upstream();

@@ -406,6 +406,10 @@ fn summaries(resources: &Resources, files: &Loaded) -> Arc<[AccessSummary]> {
             false => DefinedIn::Cluster,
         },
         text: set.to_string(),
+        servers: set
+            .servers(resources)
+            .map(|(server, _)| server.to_owned())
+            .collect(),
         unmatched: set
             .unmatched(resources)
             .map(|pattern| pattern.value.clone())

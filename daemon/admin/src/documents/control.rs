@@ -197,7 +197,11 @@ pub(crate) async fn amend(
     // A change with wrong values is recorded too.
     let change = async {
         let terms = terms?;
-        let amended = |grant: &mut StoredGrant| Ok(terms.apply(grant)?);
+        let amended = |grant: &mut StoredGrant| {
+            let sets = state.views.load().map(|view| view.access.clone());
+            terms.check_removals(grant, &sets.unwrap_or_default())?;
+            Ok(terms.apply(grant)?)
+        };
         writer.edit_grant(&request.name, true, amended).await
     };
     let target = ("grant.amend", Kind::Grant, &*request.name);

@@ -8,7 +8,7 @@ use crate::{
     raw::{self, Money},
     units::{self, HumanDuration},
 };
-use daemon_base::view::is_name;
+use daemon_base::view::{AccessSummary, is_name};
 use proto::{
     admin::{
         FieldError,
@@ -116,6 +116,10 @@ impl GrantChange {
             let why = format!("`{set}`: the name of an access set is 1 to 64 of A-Z a-z 0-9 _ . -");
             errors.0.push(FieldError::new("access", why));
         }
+        if let Some(server) = without.iter().find(|server| servers.contains_key(*server)) {
+            let why = format!("`{server}` cannot be both given and taken away");
+            errors.0.push(FieldError::new("without", why));
+        }
         let change = Self {
             servers: servers.clone(),
             without: without.clone(),
@@ -160,6 +164,28 @@ impl GrantChange {
         let mut grant = StoredGrant::default();
         self.apply(&mut grant)?;
         Ok(grant)
+    }
+
+    /// Fails if one of these sets would leave the grant a server that the change takes from it.
+    pub fn check_removals(
+        &self,
+        grant: &StoredGrant,
+        sets: &[AccessSummary],
+    ) -> Result<(), UnfitGrant> {
+        let is_kept = |set: &&AccessSummary| match (&self.access, &grant.fields.access) {
+            (Some(new), _) => new.contains(&set.name),
+            (None, Some(present)) => present.0.iter().any(|name| name.value == set.name),
+            (None, None) => false,
+        };
+        for set in sets.iter().filter(is_kept) {
+            if let Some(server) = self.without.iter().find(|name| set.servers.contains(name)) {
+                return Err(UnfitGrant::KeepsServer {
+                    server: server.clone(),
+                    set: set.name.clone(),
+                });
+            }
+        }
+        Ok(())
     }
 
     /// Changes what it names; the tokens stay.
@@ -299,13 +325,14 @@ mod tests {
     fn every_wrong_value_is_reported_under_its_field() {
         let amend = json!({
             "name": "g", "access": ["a b"], "label": "a\nb", "expires": "soon", "hold_max": "1h",
+            "servers": { "a": "p" }, "without": ["a"],
             "budget": { "max": "lots", "per_person": "-1", "window": "year" },
         });
         let errors = GrantChange::read(&serde_json::from_value(amend).unwrap()).unwrap_err();
         let fields: Vec<_> = errors.iter().map(|error| error.field).collect();
         assert_eq!(
             fields.join(" "),
-            "access label expires hold_max budget budget_per_person budget_window"
+            "access without label expires hold_max budget budget_per_person budget_window"
         );
     }
 

@@ -49,6 +49,11 @@ pub enum UnfitGrant {
     Expired(String),
     #[error("it has no server `{0}`, which is to be taken from it")]
     LacksServer(String),
+    #[error(
+        "its access set `{set}` has the server `{server}`, so it could still use that. Take the set \
+         from it too, or give it `{server}` without a policy, which denies every call"
+    )]
+    KeepsServer { server: String, set: String },
     #[error("a budget needs an amount besides its window")]
     WindowWithoutAmount,
 }

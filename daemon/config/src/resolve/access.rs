@@ -33,7 +33,7 @@ pub struct AccessSet {
 
 impl AccessSet {
     /// The servers that it has, each with its policy. One that it names is among them even if it does not exist.
-    fn servers<'a>(
+    pub fn servers<'a>(
         &'a self,
         resources: &'a Resources,
     ) -> impl Iterator<Item = (&'a str, Option<&'a str>)> {
