@@ -3,7 +3,7 @@
 //! it.
 //!
 //! [`front`] accepts connections, or reads the lines of a `wrap`, and hands each request to
-//! [`gateway`], whose folders are the stages of its way. Begin with `gateway/mod.rs`.
+//! [`gateway`], which has the stages of its way. Begin with `gateway/mod.rs`.
 //!
 //! The stages ask the other folders. [`auth`] says who calls, and which credential a server gets.
 //! [`rules`] waits for approvals, deciders and scanners. [`state`] has the counters, marks and pins

@@ -1,4 +1,4 @@
-//! The way of a request, one folder for each stage:
+//! The way of a request:
 //!
 //! ```text
 //! client ─► identify ─► scan ─► route ─► decide ─► forward ─► server
@@ -6,6 +6,9 @@
 //! client ◄──────────────────────── relay ◄───────────── Reply ◄─┘
 //!                                    └─ when the exchange ends, once: refund, audit, metrics
 //! ```
+//!
+//! `identify` is in `caller`, `scan` in `request`, `forward` in `send` and `relay` in `reply`. The
+//! other stages have folders of their own names.
 //!
 //! Nothing here knows of sockets, transports or the cluster.
 
