@@ -124,3 +124,19 @@ fn another_node_ends_the_shared_session_of_a_node_that_has_stopped() {
     pause(Duration::from_secs(35));
     eventually("the session is ended", || server.ended.load(Relaxed) == 1);
 }
+
+#[test]
+fn a_shared_session_in_use_outlasts_a_short_session_life() {
+    let _simulation = Simulation::beside_processes();
+    let server = played(false, |asked| asked.text(asked.session.unwrap()));
+    let token = new_token();
+    let files = config(&json!({ "s": server.entry() }), &json!({}), &[&token]);
+    let nodes = nodes::voter_and_two_clients(&(files + "bounds: { session_life: 15s }\n"));
+    let session_at = |node: usize| calls::text(&nodes[node].call("s", &token).message());
+    let first = session_at(1);
+    for _ in 0..10 {
+        pause(Duration::from_secs(2));
+        assert_eq!(session_at(1), first);
+    }
+    assert_eq!(session_at(2), first);
+}

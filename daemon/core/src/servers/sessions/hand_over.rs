@@ -9,14 +9,13 @@ use crate::{
     servers::upstream::{Connection, client::Client},
     state::peers::Preface,
 };
-use cluster::handle::RelayStream;
 use daemon_base::view::{HttpTarget, View};
 use proto::mcp::session_version;
 use proto_ledger::{id::NodeId, location::LocationKey};
 use serde::{Deserialize, Serialize};
 use std::{io, time::Duration};
 use tokio::{
-    io::{AsyncReadExt as _, AsyncWriteExt as _},
+    io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _},
     time::timeout,
 };
 
@@ -101,7 +100,11 @@ impl Sessions {
     }
 
     /// The other side of [`Self::hand_over`].
-    pub(crate) async fn take_over(&self, stream: &mut RelayStream, view: &View) -> io::Result<()> {
+    pub(crate) async fn take_over(
+        &self,
+        stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
+        view: &View,
+    ) -> io::Result<()> {
         let length = stream.read_u32().await?.min(BYTES_MAX);
         let mut json = vec![0; length as usize];
         stream.read_exact(&mut json).await?;

@@ -438,7 +438,9 @@ impl Slot {
         life: Duration,
     ) {
         let now = state.used;
-        let Some(due) = state.confirm_at.as_mut().filter(|due| **due <= now) else {
+        // With a short life, the record would lapse before its usual turn.
+        let ahead = CONFIRM_EVERY.saturating_sub(life / 3);
+        let Some(due) = state.confirm_at.as_mut().filter(|due| **due <= now + ahead) else {
             return;
         };
         *due = now + CONFIRM_EVERY;
