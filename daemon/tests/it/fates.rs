@@ -50,8 +50,17 @@ impl Doubted {
 
 #[test]
 fn a_call_that_is_cancelled_while_its_server_is_tested_is_not_sent() {
+    // With `none`, the call takes the bridge.
+    for state in ["grant", "none"] {
+        cancel_during_test(state);
+    }
+}
+
+fn cancel_during_test(state: &str) {
     let (doubted, server) = Doubted::start();
-    let (gate, token) = gate(&json!({ "s": server.entry() }), "");
+    let mut entry = server.entry();
+    entry["state"] = state.into();
+    let (gate, token) = gate(&json!({ "s": entry }), "");
     let mut client = gate.client("s", &token);
     client.initialize("2025-11-25");
     assert_eq!(client.legacy_call("t", json!({})).status, 504);
@@ -61,7 +70,7 @@ fn a_call_that_is_cancelled_while_its_server_is_tested_is_not_sent() {
     client.post(notice.to_string().as_bytes());
     doubted.may_pass.store(true, Relaxed);
     assert_eq!(call.reply().text(), "");
-    assert_eq!(doubted.calls.load(Relaxed), 1);
+    assert_eq!(doubted.calls.load(Relaxed), 1, "{state}");
 }
 
 #[test]

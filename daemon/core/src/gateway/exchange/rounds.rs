@@ -209,12 +209,7 @@ impl Round {
             }
             ServerLink::Bridge(bridge) => {
                 bridge
-                    .call(
-                        call,
-                        (self.requester)(),
-                        context.clone(),
-                        &SentFlag::default(),
-                    )
+                    .call(call, (self.requester)(), context.clone())
                     .await?
             }
         };

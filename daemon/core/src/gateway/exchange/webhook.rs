@@ -67,9 +67,7 @@ impl Unsubscription {
             }
             ServerLink::Bridge(bridge) => {
                 requester.method = method.into();
-                bridge
-                    .call(call, requester, context.clone(), &SentFlag::default())
-                    .await?
+                bridge.call(call, requester, context.clone()).await?
             }
         };
         let mut messages = Messages::of(reply, context.bounds.reply_bytes, context.budget());

@@ -416,9 +416,14 @@ async fn send_otherwise(
                 exchange.resources.link = Some(ServerLink::Bridge(bridge.clone()));
             }
             let context = access.context();
-            Ok(bridge
-                .call(call, requester, context, may_have_arrived)
-                .await?)
+            if decision.calls_tool {
+                bridge.prepare_tool_call(&call, &context).await?;
+                if decision.cancelled_ns().is_some() {
+                    return Err(Failure::Cancelled);
+                }
+            }
+            may_have_arrived.set();
+            Ok(bridge.call(call, requester, context).await?)
         }
         Outgoing::Answer(key, call) if decision.era == Era::Modern => {
             let resumed = shared.waiting.resume(key, call, &access.context()).await;

@@ -1,7 +1,7 @@
 //! Ends a connection that its server no longer serves. No client could cure that by beginning anew: it would get the same one.
 
 use super::Bridge;
-use crate::servers::upstream::{Context, Error, ErrorKind, client::is_busy};
+use crate::servers::upstream::{Call, Context, Error, ErrorKind, client::is_busy, http::outage};
 use daemon_base::{clock, lock};
 use http::StatusCode;
 use proto::{mcp::Era, scan::Kind};
@@ -60,10 +60,17 @@ impl Bridge {
         }
     }
 
-    /// Tests an idle session that no client would miss, because all grants share it or no tool was
-    /// called in it. A tool call that met the loss could not be sent again, whereas a failed test
-    /// lets the call go to a new session.
-    pub(super) async fn prepare_tool_call(&self, context: &Context) -> Result<(), Error> {
+    /// Runs the tests that go before a tool call. They precede the call's task, so a client that
+    /// leaves during one is not charged.
+    ///
+    /// One is that of an outage. The other is for an idle session that no client would miss,
+    /// because all grants share it or no tool was called in it. A tool call that met the loss could
+    /// not be sent again, whereas a failed test lets the call go to a new session.
+    pub(crate) async fn prepare_tool_call(
+        &self,
+        call: &Call,
+        context: &Context,
+    ) -> Result<(), Error> {
         let may_have_expired = {
             let mut doubts = lock(&self.health.0);
             let is_first = !std::mem::replace(&mut doubts.has_called_tool, true);
@@ -72,7 +79,7 @@ impl Bridge {
         if may_have_expired && self.client.connection.session_id().is_some() {
             Box::pin(self.confirm(context)).await?;
         }
-        Ok(())
+        outage::test_before(call, &self.client, context).await
     }
 
     /// Whether a call has timed out, and the server has answered nothing since.

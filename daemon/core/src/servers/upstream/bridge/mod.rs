@@ -24,9 +24,8 @@ pub use waiting::{Answer, WaitingCalls};
 pub use watches::Watches;
 
 use super::{
-    Call, Connection, Context, Error, Reply, SentFlag,
+    Call, Connection, Context, Error, Reply,
     client::{Client, Greeted},
-    http::outage,
     list_changes::ListChanges,
 };
 use bytes::Bytes;
@@ -148,21 +147,12 @@ impl Bridge {
     }
 
     /// Sends a request in the server's era, and waits for the beginning of the reply in the client's.
-    ///
-    /// The tests that go before a tool call run here and not in the call's task. So `sent` is still
-    /// unset if the client leaves during one, and the call is refunded.
     pub async fn call(
         self: &Arc<Self>,
         call: Call,
         requester: Requester,
         context: Context,
-        sent: &SentFlag,
     ) -> Result<Reply, Error> {
-        if requester.method == "tools/call" {
-            self.prepare_tool_call(&context).await?;
-            outage::test_before(&call, &self.client, &context).await?;
-        }
-        sent.set();
         let (responder, reply) = Responder::new(&call, &context);
         match (&*requester.method, self.client.era()) {
             ("server/discover", Era::Legacy) => {
