@@ -6,6 +6,7 @@ pub mod bridge;
 pub mod client;
 pub mod decode;
 pub mod duplex;
+mod error;
 pub mod http;
 mod list_changes;
 pub mod messages;
@@ -15,6 +16,7 @@ mod sent;
 mod sse;
 pub mod stdio;
 
+pub use error::{Error, ErrorKind};
 pub use list_changes::{DefinitionKeeper, EndedConnection, ListChanges};
 pub use profile::Profile;
 pub use sent::SentFlag;
@@ -27,9 +29,9 @@ use daemon_base::{
     clock,
     heap::apart,
     lock,
-    metrics::{HTTP_ERROR, Metrics, THROTTLED},
+    metrics::Metrics,
     net::{
-        http_client::{HttpBody, HttpClient, HttpError, HttpErrorKind, PoolUser},
+        http_client::{HttpBody, HttpClient, PoolUser},
         http_io::Response,
     },
     timer::DeadlineTimer,
@@ -37,7 +39,6 @@ use daemon_base::{
 };
 use futures_util::future::Either;
 use proto::http1::Fields;
-use proto_ledger::limit::Outcome;
 use std::{
     net::SocketAddr,
     rc::Rc,
@@ -401,188 +402,6 @@ impl Connection {
         match self {
             Self::Http(..) | Self::Sse(_) => self.release(),
             Self::Stdio(process) => process.end().await,
-        }
-    }
-}
-
-/// A failed call.
-#[derive(Debug)]
-pub struct Error {
-    pub kind: ErrorKind,
-    /// Whether the server certainly received nothing: then the charge is refunded.
-    pub unsent: bool,
-    /// For log messages, never for the agent.
-    pub detail: String,
-}
-
-impl Error {
-    pub fn unsent(kind: ErrorKind, detail: impl Into<String>) -> Self {
-        Self {
-            kind,
-            unsent: true,
-            detail: detail.into(),
-        }
-    }
-
-    /// What it means for the charges of its call.
-    pub fn outcome(&self) -> Outcome {
-        match self.unsent {
-            true => Outcome::Unsent,
-            false if self.kind.is_of_credentials() || self.kind == ErrorKind::SessionGone => {
-                Outcome::Rejected
-            }
-            false => Outcome::Acted,
-        }
-    }
-
-    /// The server has got the request, and has answered that it does not know the session. That
-    /// is no proof that nothing has run: an ingress may have asked another replica first.
-    pub fn session_rejected(detail: impl Into<String>) -> Self {
-        Self {
-            kind: ErrorKind::SessionGone,
-            unsent: false,
-            detail: detail.into(),
-        }
-    }
-
-    /// The server may have acted before it broke off or broke the protocol.
-    pub fn broken(detail: impl Into<String>) -> Self {
-        Self {
-            kind: ErrorKind::Protocol,
-            unsent: false,
-            detail: detail.into(),
-        }
-    }
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ErrorKind {
-    /// Could not connect, or could not start the process.
-    Connect,
-    /// A certificate or a proxy forbids the connection, and will do so again.
-    Forbidden,
-    /// The deadline passed.
-    Timeout,
-    /// The server broke off, or broke the protocol.
-    Protocol,
-    /// A bound of the gateway on this server is reached.
-    Overloaded,
-    /// The gateway can open no more files.
-    Descriptors,
-    /// The server does not know the session (HTTP 404; the process has ended).
-    SessionGone,
-    /// The gateway has ended the session, with its grant for example, while the call ran.
-    SessionEnded,
-    /// The server answered a redirect to another origin, which is not followed.
-    Redirect,
-    /// The session has a request in flight with the same id.
-    DuplicateId,
-    /// The server refused the gateway's credentials.
-    Credentials,
-    /// The server needs an OAuth token, and there is no good one.
-    OAuth,
-    /// The caller gets no token in exchange for theirs, and may read the detail.
-    NotExchanged,
-    /// The same, but the caller would get one after a new sign-in at the identity provider.
-    SignInNeeded,
-    /// Whoever calls must sign in, or enter a key.
-    NotConnected,
-    /// The server answered a POST with the stream of HTTP+SSE.
-    OtherTransport,
-    /// The server rejected the request for its stream of HTTP+SSE. The detail says what to do.
-    StreamRejected,
-    /// The server does not serve the host name (HTTP 421).
-    Misdirected,
-    /// The server answered a request of the gateway's own with 429 or 503. The detail is its reason,
-    /// which the agent gets too.
-    Busy {
-        is_throttling: bool,
-        retry_after_s: Option<u32>,
-    },
-}
-
-impl ErrorKind {
-    fn busy(status: ::http::StatusCode, retry_after: Option<Duration>) -> Self {
-        Self::Busy {
-            is_throttling: status == ::http::StatusCode::TOO_MANY_REQUESTS,
-            retry_after_s: retry_after.map(|pause| pause.as_secs().try_into().unwrap_or(u32::MAX)),
-        }
-    }
-
-    pub(crate) fn busy_status(self) -> Option<::http::StatusCode> {
-        let Self::Busy { is_throttling, .. } = self else {
-            return None;
-        };
-        Some(if is_throttling {
-            ::http::StatusCode::TOO_MANY_REQUESTS
-        } else {
-            ::http::StatusCode::SERVICE_UNAVAILABLE
-        })
-    }
-
-    /// Whether it is [`Self::Protocol`], or one of its cases that have their own advice.
-    pub(crate) fn is_of_protocol(self) -> bool {
-        matches!(
-            self,
-            Self::Protocol | Self::StreamRejected | Self::Misdirected
-        )
-    }
-
-    /// Whether the server lacks a good credential. It has executed nothing then.
-    pub fn is_of_credentials(self) -> bool {
-        matches!(
-            self,
-            Self::Credentials
-                | Self::OAuth
-                | Self::NotExchanged
-                | Self::SignInNeeded
-                | Self::NotConnected
-        )
-    }
-
-    /// The word in audit lines and metrics.
-    pub fn label(self) -> &'static str {
-        match self {
-            ErrorKind::Connect | ErrorKind::Forbidden => "upstream_connect",
-            ErrorKind::Timeout => "upstream_timeout",
-            ErrorKind::Protocol
-            | ErrorKind::OtherTransport
-            | ErrorKind::StreamRejected
-            | ErrorKind::Misdirected => "upstream_protocol",
-            ErrorKind::Overloaded | ErrorKind::Descriptors => "overloaded",
-            ErrorKind::SessionGone => "session_gone",
-            ErrorKind::SessionEnded => "session_ended",
-            ErrorKind::Redirect => "upstream_redirect",
-            ErrorKind::DuplicateId => "duplicate_id",
-            ErrorKind::Credentials
-            | ErrorKind::OAuth
-            | ErrorKind::NotExchanged
-            | ErrorKind::SignInNeeded => "upstream_credentials",
-            ErrorKind::NotConnected => "not_connected",
-            ErrorKind::Busy {
-                is_throttling: true,
-                ..
-            } => THROTTLED,
-            ErrorKind::Busy { .. } => HTTP_ERROR,
-        }
-    }
-}
-
-impl From<HttpError> for Error {
-    fn from(error: HttpError) -> Self {
-        Self {
-            kind: match error.kind {
-                HttpErrorKind::Connect => ErrorKind::Connect,
-                HttpErrorKind::Descriptors => ErrorKind::Descriptors,
-                HttpErrorKind::Timeout => ErrorKind::Timeout,
-                HttpErrorKind::Forbidden => ErrorKind::Forbidden,
-                HttpErrorKind::Silent if error.unsent => ErrorKind::Connect,
-                HttpErrorKind::Broken | HttpErrorKind::Stale | HttpErrorKind::Silent => {
-                    ErrorKind::Protocol
-                }
-            },
-            unsent: error.unsent,
-            detail: error.detail,
         }
     }
 }
