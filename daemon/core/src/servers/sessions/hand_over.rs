@@ -52,7 +52,7 @@ impl LeftSession {
 
     fn client(&self, view: &View) -> Option<Client> {
         let server = (view.servers.values())
-            .find(|server| server.http().map(|target| fingerprint(target)) == Some(self.server))?;
+            .find(|server| server.http().map(fingerprint) == Some(self.server))?;
         let connection = Connection::direct(server, Some(self.id.as_str().into()))?;
         let version = session_version(Some(&self.version));
         Some(Client::new(connection, version, server))
