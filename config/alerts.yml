@@ -216,6 +216,31 @@ groups:
           summary: "The grant {{ $labels.grant }} has spent {{ $value | humanizePercentage }} of its budget"
           description: "`tollgate usage --by person,tool --grant {{ $labels.grant }}` says where it went. Its priced calls are denied when nothing is left."
 
+      # A node knows only the last state of a server that gets no calls, so both rules also need recent failures.
+      - alert: TollgateServerDown
+        expr: |
+          max by (job, server) (
+            (tollgate_server_health{state="failing"} == 1 or tollgate_server_health{state="silent"} == 1)
+              and ignoring (state) sum without (code) (increase(tollgate_upstream_errors_total[5m])) >= 2
+          )
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "The server {{ $labels.server }} fails the calls of {{ $labels.job }}"
+          description: "`tollgate server show {{ $labels.server }}` says why, and `tollgate server test {{ $labels.server }}` tries it again."
+
+      - alert: TollgateServerThrottled
+        expr: |
+          max by (job, server) (
+            tollgate_server_health{state="throttled"} == 1
+              and ignoring (state) sum without (code) (increase(tollgate_upstream_errors_total[2m])) > 0
+          )
+        for: 3m
+        labels: { severity: warning }
+        annotations:
+          summary: "The server {{ $labels.server }} keeps answering {{ $labels.job }} with 429"
+          description: "`tollgate audit --since 10m --server {{ $labels.server }} --by grant` shows who calls it most. Limit those, or raise its quota."
+
       - alert: TollgateCallsKeepFailing
         expr: max by (job) (tollgate_failing_callers) > 0
         for: 2m

@@ -114,6 +114,7 @@ async fn show(visit: Visit) -> Reply {
         @for trouble in visit.api.gateway().map_or_default(|gateway| gateway.troubles()).iter().filter(|own| !own.is(RELOAD) && !own.is(RESTART)).take(ROWS) {
             (super::nodes::notice(trouble))
         }
+        @if let Ok(health) = &health { (failing_servers(&visit, health)) }
         @for health in changed.iter().take(ROWS) { (servers::changes::notice(&visit, health)) }
         @if changed.len() > ROWS {
             (ui::notice(Tone::Warn, html! { (changed.len()) " servers have changed definitions. " (link("servers", "All servers")) }))
@@ -150,6 +151,24 @@ async fn show(visit: Visit) -> Reply {
         .actions(stops::button(&visit, StopScope::All, "", "Stop calls"))
         .live(1_500)
         .into())
+}
+
+/// These come before the lists of agents, whose calls fail only because of them.
+fn failing_servers(visit: &Visit, health: &HealthList) -> Markup {
+    let failing: Vec<_> = (health.servers.iter())
+        .filter(|server| server.fails_calls())
+        .collect();
+    html! {
+        @for server in failing.iter().take(ROWS) {
+            (ui::notice(Tone::Bad, html! {
+                "The server " a href=(servers::url(visit, &server.server)) { b { (ui::text(&server.server)) } } " is " (server.word())
+                @if let Some(why) = &server.last_error { ": " (ui::text(why)) }
+            }))
+        }
+        @if failing.len() > ROWS {
+            (ui::notice(Tone::Bad, html! { (failing.len()) " servers fail or throttle. " a href=(visit.url("servers")) { "All servers" } }))
+        }
+    }
 }
 
 fn part<T>(visit: &Visit, reply: &Result<T, Failure>, show: fn(&Visit, &T) -> Markup) -> Markup {

@@ -115,6 +115,7 @@ impl Gateway {
             state.clone(),
         ));
         spawn_local(daemon_admin::nodes::troubles::export(state.clone()));
+        spawn_local(daemon_admin::servers::gauge::export(state.clone()));
         tasks.admin = Some(spawn_local(
             listeners.serve(state, tasks.admin_stop.subscribe()),
         ));

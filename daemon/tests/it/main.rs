@@ -70,6 +70,7 @@ mod roles;
 mod room;
 mod rules;
 mod schema_spellings;
+mod server_failures;
 mod server_health;
 mod server_streams;
 mod service;

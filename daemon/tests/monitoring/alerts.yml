@@ -156,6 +156,36 @@ tests:
       - { expr: *firing, eval_time: 14m, exp_samples: [{ labels: '{alertname="TollgateCallsKeepFailing", job="t"}', value: 1 }] }
       - { expr: *firing, eval_time: 17m, exp_samples: [] }
 
+  - name: a server that keeps failing fires once for all nodes, and one failure that no call follows does not
+    interval: 15s
+    input_series:
+      - { series: 'tollgate_server_health{job="t", instance="a", server="crm", state="failing"}', values: 0x40 1x20 0x20 }
+      - { series: 'tollgate_server_health{job="t", instance="b", server="crm", state="silent"}', values: 0x40 1x41 }
+      - { series: 'tollgate_upstream_errors_total{job="t", instance="a", server="crm", code="upstream_connect"}', values: _x40 1+1x20 21x20 }
+      - { series: 'tollgate_upstream_errors_total{job="t", instance="b", server="crm", code="upstream_silent"}', values: 0x40 1x41 }
+      - { series: 'tollgate_server_health{job="t", instance="a", server="rare", state="failing"}', values: 0x40 1x41 }
+      - { series: 'tollgate_upstream_errors_total{job="t", instance="a", server="rare", code="upstream_status"}', values: 4x40 5x41 }
+    promql_expr_test:
+      - { expr: *firing, eval_time: 11m, exp_samples: [] }
+      - expr: count by (alertname, server) (ALERTS{alertstate="firing"})
+        eval_time: 13m
+        exp_samples: [{ labels: '{alertname="TollgateServerDown", server="crm"}', value: 1 }]
+      - { expr: *firing, eval_time: 17m, exp_samples: [] }
+
+  - name: a server that throttles for minutes fires, and a short burst of 429 does not
+    interval: 15s
+    input_series:
+      - { series: 'tollgate_server_health{job="t", instance="a", server="search", state="throttled"}', values: 0x40 1x20 0x20 }
+      - { series: 'tollgate_upstream_errors_total{job="t", instance="a", server="search", code="upstream_throttled"}', values: _x40 9+9x20 189x20 }
+      - { series: 'tollgate_server_health{job="t", instance="a", server="burst", state="throttled"}', values: 0x40 1x41 }
+      - { series: 'tollgate_upstream_errors_total{job="t", instance="a", server="burst", code="upstream_throttled"}', values: 0x40 30x41 }
+    promql_expr_test:
+      - { expr: *firing, eval_time: 12m, exp_samples: [] }
+      - expr: count by (alertname, server) (ALERTS{alertstate="firing"})
+        eval_time: 14m
+        exp_samples: [{ labels: '{alertname="TollgateServerThrottled", server="search"}', value: 1 }]
+      - { expr: *firing, eval_time: 17m, exp_samples: [] }
+
   - name: a budget fires at 80 %, once for all nodes, and ends with its window
     interval: 15s
     input_series:

@@ -18,6 +18,7 @@ from harness import (
     TESTS,
     Failed,
     Json,
+    QuietHandler,
     Stage,
     allowing,
     ask,
@@ -219,6 +220,26 @@ def budget(stage: Stage) -> None:
     job.expect("budget")
 
 
+def failing_servers(stage: Stage) -> None:
+    class Throttling(QuietHandler):
+        def do_POST(self) -> None:
+            self.rfile.read(int(self.headers["Content-Length"]))
+            self.send_error(429)
+
+    job = Watched(stage, "a")
+    job.write("a")
+    job.start("a")
+    job.expect_silence()
+    for url, alert in ((CLOSED, "TollgateServerDown"), (f"{stage.http_server(Throttling)}/mcp", "TollgateServerThrottled")):
+        def is_raised(alert: str = alert) -> bool:
+            job.call("a")
+            return alert in job.alerts()
+
+        job.edit("a", servers={"s": {"url": url}})
+        stage.expect(happens(is_raised, seconds=90), f"{alert} is not among {sorted(job.alerts())}")
+        stage.report(alert)
+
+
 def old_node(stage: Stage) -> None:
     """Only the voter is scraped, since 0.3.0 does not know this trouble."""
     job = Watched(stage, "a")
@@ -242,5 +263,5 @@ def prepare(_tollgate: Path) -> None:
     run("ip", "link", "set", "lo", "up")
 
 
-CHECKS = (single_node, ordinary_user, clock, cluster, budget, old_node, every_kind)
+CHECKS = (single_node, ordinary_user, clock, cluster, budget, failing_servers, old_node, every_kind)
 runner.main(__doc__, {check.__name__: check for check in CHECKS}, prepare=prepare)

@@ -177,12 +177,22 @@ fn every_kind_of_trouble_has_a_metric_an_alert_and_a_row_in_the_manual() {
 
 #[test]
 fn alerts_watch_metrics_that_exist_and_say_what_to_do() {
+    use proto::admin::servers::{Health, HealthState};
     let node = doc::parse(&read("config/alerts.yml")).unwrap();
     let list = |node: &doc::Node, key: &str| match node.child(key).map(|found| &found.value) {
         Some(doc::Value::List(list)) => list.clone(),
         _ => panic!("no {key}"),
     };
     let rendered = daemon_base::metrics::Metrics::new().render();
+    // Only a server that has been in a state has a series for it.
+    let states = ["upstream_status", "upstream_throttled", "upstream_silent"].map(|code| {
+        let health = Health {
+            state: HealthState::Failing,
+            last_error_code: Some(code.into()),
+            ..Health::default()
+        };
+        format!("tollgate_server_health{{state=\"{}\"}}", health.word())
+    });
     let mut problems = Vec::new();
     for rule in list(&node, "groups")
         .iter()
@@ -210,7 +220,9 @@ fn alerts_watch_metrics_that_exist_and_say_what_to_do() {
             for (label, value) in labels {
                 let series = format!("{metric}{{{label}{value}}}");
                 // Series of words that are counted appear with the first count.
-                let is_known = value.starts_with('!') || rendered.contains(&series);
+                let is_known = value.starts_with('!')
+                    || rendered.contains(&series)
+                    || states.contains(&series);
                 if !row.labels.contains(&label) || !is_known {
                     problems.push(format!("{name}: there is no {series}"));
                 }

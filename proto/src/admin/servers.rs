@@ -73,6 +73,11 @@ impl Health {
         }
     }
 
+    /// Whether it fails or throttles, so that its agents' failing calls are not their own fault.
+    pub fn fails_calls(&self) -> bool {
+        self.state == HealthState::Failing || self.word() == "throttled"
+    }
+
     /// What to do if it [`Self::loses_sessions`].
     pub const HIDDEN_REPLICAS: &str = "keeps losing new sessions. If several replicas share its address, \
         give its `url` a name with one address for each (a headless Service in Kubernetes), or let their load \

@@ -155,7 +155,7 @@ async fn recheck(state: &AdminState, view: &View, servers: &[&Arc<Server>]) {
     let _ = tokio::time::timeout(RECHECK_WAIT, join_all(checks)).await;
 }
 
-fn own_health(state: &AdminState, server: &Server) -> Health {
+pub(super) fn own_health(state: &AdminState, server: &Server) -> Health {
     let name = &server.name;
     let losses = server.http().map(|target| &target.observed.session_losses);
     let (success_ms, error) = state.metrics.health(name).unwrap_or_default();
@@ -196,7 +196,7 @@ fn add(sum: &mut Health, theirs: &Health) {
     add_latency(&mut sum.latency, &theirs.latency);
 }
 
-fn judge(health: &Health, now_ms: u64) -> HealthState {
+pub(super) fn judge(health: &Health, now_ms: u64) -> HealthState {
     let unix_ms = |time: &Option<String>| parse_rfc3339(time.as_ref()?).ok();
     let fails_often = health.errors > 0 && health.errors >= health.calls.div_ceil(DEGRADED_ONE_IN);
     match (unix_ms(&health.last_success), unix_ms(&health.last_failure)) {

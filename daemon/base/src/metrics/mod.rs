@@ -191,6 +191,24 @@ impl Metrics {
         Some(servers.get(name)?.health.read())
     }
 
+    /// Exports a server's health, by the word that `status` has for it.
+    pub fn set_health(&self, name: &ServerName, state: &'static str) {
+        let server = self.server(name);
+        let mut exported = lock(&server.exported_state);
+        if exported.as_ref().is_some_and(|(last, _)| *last == state) {
+            return;
+        }
+        let labels = vec![
+            Label::new("server", name.to_string()),
+            Label::new("state", state),
+        ];
+        let gauge = self.registry.gauge(SERVER_HEALTH, labels);
+        gauge.set(1);
+        if let Some((_, earlier)) = exported.replace((state, gauge)) {
+            earlier.set(0);
+        }
+    }
+
     /// Adds the time of a request by its method and the kind of its error, both words of the code.
     #[inline]
     pub fn operation(&self, method: &'static str, error: Option<&'static str>, nanos: u64) {

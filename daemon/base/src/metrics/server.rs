@@ -10,7 +10,7 @@ use metrics::{Counter, Gauge, Label};
 use proto::mask::{DataKind, FindCounts};
 use proto_ledger::id::ServerName;
 use std::sync::{
-    Arc, PoisonError,
+    Arc, Mutex, PoisonError,
     atomic::{AtomicU64, Ordering::Relaxed},
 };
 use thread_local::ThreadLocal;
@@ -32,6 +32,8 @@ pub struct ServerMetrics {
     stopped: AtomicU64,
     errors: AtomicU64,
     pub health: Health,
+    /// The gauge of the state of health that was exported last.
+    pub(super) exported_state: Mutex<Option<(&'static str, Gauge)>>,
     in_flight: Gauge,
     pub(super) processes: Gauge,
     pub(super) stdio_skipped: Counter,
@@ -61,6 +63,7 @@ impl ServerMetrics {
             stopped: AtomicU64::new(0),
             errors: AtomicU64::new(0),
             health: Health::default(),
+            exported_state: Mutex::default(),
             in_flight: registry.gauge(IN_FLIGHT, server()),
             processes: registry.gauge(PROCESSES, server()),
             stdio_skipped: registry.counter(STDIO_SKIPPED, server()),

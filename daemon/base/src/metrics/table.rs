@@ -51,7 +51,9 @@ metrics! {
     STDIO_SKIPPED: Counter "tollgate_stdio_skipped_lines_total" ["server"]
         "Lines on a stdio server's standard output that were no JSON-RPC messages and were skipped.";
     UPSTREAM_ERRORS: Counter "tollgate_upstream_errors_total" ["server", "code"]
-        "Calls that failed at the upstream, by what happened.";
+        "Requests that failed at the server, by what happened. A 429 is upstream_throttled, and another failing status upstream_status.";
+    SERVER_HEALTH: Gauge "tollgate_server_health" ["server", "state"]
+        "1 for the health of a server as this node has last seen it, and 0 for its earlier states: unused, healthy, degraded, failing, throttled, silent.";
     REFUSALS: Counter "tollgate_refusals_total" ["reason"]
         "Bodies and headers refused as unreadable or against the protocol, by reason.";
     IDENTIFY_FAILURES: Counter "tollgate_identify_failures_total" ["reason"]

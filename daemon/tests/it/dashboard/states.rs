@@ -149,6 +149,24 @@ fn whoever_is_stopped_is_marked_and_not_offered_to_be_stopped() {
 }
 
 #[test]
+fn the_overview_names_a_failing_server_before_the_agents_whose_calls_fail() {
+    let (company, token) = Company::start();
+    let bot = client(&company.gate, "/mcp/s", &token);
+    assert!(!company.tab.page("").contains("The server "));
+    drop(company._server);
+    for _ in 0..12 {
+        bot.call("echo", json!({}));
+    }
+    let mut overview = String::new();
+    eventually("its calls keep failing", || {
+        overview = company.tab.page("");
+        overview.contains("in a row")
+    });
+    let (above, _) = overview.split_once("in a row").unwrap();
+    assert_has(above, &[" is failing: ", "it cannot be reached"]);
+}
+
+#[test]
 fn the_path_of_a_backup_stays_on_the_page() {
     let (company, _) = Company::start();
     let page = company.tab.submit("cluster/backup", &[]);

@@ -167,9 +167,11 @@ impl Drop for Recorder {
         if let Some(result @ ("tool_error" | "rpc_error")) = record.result
             && record.decision != "error"
             && (record.tool.is_some() || self.concluded_tool.is_some())
+            && !self.has_failing_status()
         {
             metrics.tool_error(result);
         }
+        let record = &mut self.record;
         if (self.trace.as_mut()).is_some_and(|trace| trace.finish(record, self.arrived.boot_ns))
             && let Some(trace) = self.trace.take()
         {

@@ -33,28 +33,39 @@ impl Recorder {
             .bounds
             .note(bound, grant, server, clock::now().unix_ms);
     }
+
+    /// Every failure of a server is counted here, so that its metric and its health agree.
     pub(super) fn server_failed(&self, code: &'static str) {
-        self.caller.metrics.upstream_error(code);
+        let metrics = &self.caller.metrics;
+        metrics.upstream_error(code);
         // A server that has only lost a session is there again.
         if code != "session_restarted" {
-            self.caller
-                .metrics
-                .health
-                .failed(code, clock::now().unix_ms);
+            metrics.health.failed(code, clock::now().unix_ms);
         }
     }
+
     /// Whether the bridge may reply without the server, which then says nothing about its health.
     pub(super) fn may_be_answered_here(&self) -> bool {
         self.method().may_be_answered_by_bridge()
     }
-    /// Notes an HTTP error that the client has received from the server, if it means that the server does not work.
+
+    /// Whether the server has answered with an HTTP status which means that it does not work.
     #[cold]
-    pub(super) fn relayed_error(&self, status: u16) {
+    pub(super) fn has_failing_status(&self) -> bool {
         let record = &self.record;
         let must_exist = matches!(record.method.as_deref(), Some("tools/call" | "initialize"));
-        let has_failed =
-            status >= 500 || status == 429 || must_exist && matches!(status, 404 | 405);
-        if has_failed && record.verb == "POST" && record.decision != "error" {
+        record.verb == "POST"
+            && match record.upstream_status {
+                Some(429 | 500..) => true,
+                Some(404 | 405) => must_exist,
+                _ => false,
+            }
+    }
+
+    /// Notes an HTTP error that the client has received from the server, if it is such a status.
+    #[cold]
+    pub(super) fn relayed_error(&self, status: u16) {
+        if self.has_failing_status() && self.record.decision != "error" {
             let code = if status == 429 { THROTTLED } else { HTTP_ERROR };
             self.explain(code, &format!("HTTP {status}"));
             self.count_failure(code);
@@ -75,9 +86,9 @@ impl Recorder {
         }
     }
 
+    /// Counts a failure of a request whose record has no error of the gateway.
     fn count_failure(&self, code: &'static str) {
-        let metrics = &self.caller.metrics;
-        metrics.health.failed(code, clock::now().unix_ms);
-        metrics.count_error(self.record.tool.is_some());
+        self.server_failed(code);
+        (self.caller.metrics).count_error(self.record.tool.is_some());
     }
 }
