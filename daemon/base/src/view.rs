@@ -237,6 +237,18 @@ pub struct GrantTerms {
     pub exception: Option<Arc<Exception>>,
 }
 
+impl GrantTerms {
+    /// Completes an exception's own terms with those of the grant that it extends.
+    pub fn extending(&self, extended: &Self) -> Self {
+        Self {
+            hold_max: self.hold_max.or(extended.hold_max),
+            restricts: false,
+            budget: self.budget.clone(),
+            exception: self.exception.clone(),
+        }
+    }
+}
+
 /// No id of a grant has a space.
 const CLIENT_PREFIX: &str = "client ";
 

@@ -205,13 +205,12 @@ impl Resources {
             .chain(extended.expires_ms)
             .min();
         grant.terms = GrantTerms {
-            hold_max: grant.terms.hold_max.or(extended.terms.hold_max),
-            restricts: false,
             budget: terms,
             exception: Some(Arc::new(Exception {
                 inherited,
                 ..exception.clone()
             })),
+            ..grant.terms.extending(&extended.terms)
         };
     }
 }
