@@ -243,7 +243,7 @@ impl GrantTerms {
         Self {
             hold_max: self.hold_max.or(extended.hold_max),
             restricts: false,
-            budget: self.budget.clone(),
+            budget: self.budget,
             exception: self.exception.clone(),
         }
     }
