@@ -50,7 +50,8 @@ pub fn unpaired(a: &[f64], b: &[f64], confidence: f64) -> Option<Ratio> {
 }
 
 /// The interval of a count of rare events. The square root of such a count has a standard
-/// deviation of about one half (Bartlett, "The square root transformation in analysis of variance", 1936).
+/// deviation of about one half (Bartlett, "The square root transformation in analysis of
+/// variance", 1936).
 pub fn count_interval(count: f64, confidence: f64) -> [f64; 2] {
     let half = t_quantile(confidence, 1_000.0) / 2.0;
     let low = (count.sqrt() - half).max(0.0);
