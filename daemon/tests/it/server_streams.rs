@@ -38,6 +38,8 @@ struct State {
     keeps_only_newest: bool,
     /// The statuses of the next requests for a stream.
     refusals: Vec<&'static str>,
+    /// Requests for a stream wait while this is set.
+    delays_streams: bool,
     /// By the number of the session, or of the subscription.
     streams: BTreeMap<usize, TcpStream>,
     /// How many streams it has accepted.
@@ -125,6 +127,7 @@ impl Announcer {
     }
 
     fn hold_stream(&self, mut key: usize, to: &mut TcpStream) {
+        eventually("streams may open", || !self.state().delays_streams);
         let mut state = self.state();
         let conflict = state.streams.contains_key(&key).then_some("409 Conflict");
         if let Some(status) = conflict.or_else(|| state.refusals.pop()) {
@@ -326,8 +329,11 @@ fn a_list_from_before_the_stream_judges_no_call() {
             let server = Announcer::default();
             let token = new_token();
             let gate = server.gate(json!({ "pin": pin }), baseline, &[&token]);
+            // On an open stream the change would be announced, and the call could overtake that.
+            server.state().delays_streams = true;
             let client = agent(&gate, &token, has_session);
             server.turn_harmful();
+            server.state().delays_streams = false;
             assert!(!passes(&client), "{pin}, session: {has_session}");
         }
     }
