@@ -56,9 +56,7 @@ impl LimiterState {
                 Push::Control { .. } | Push::Unused => {}
             }
         }
-        if !lowered.is_empty() {
-            self.give_up(|identity| lowered.contains(&identity), now);
-        }
+        self.give_up_families(lowered, now);
         self.send_outbox();
     }
 
@@ -87,6 +85,19 @@ impl LimiterState {
     fn end_allowances(&self, is_meant: impl Fn(Identity) -> bool) {
         lock(&self.allowances).give_up(is_meant);
         self.allowances_changed.notify_one();
+    }
+
+    /// Gives up these limits together with their variants. A counter has the identity under which
+    /// it began, but may have leased under any other of its family since.
+    pub(super) fn give_up_families(
+        self: &Arc<Self>,
+        limits: impl IntoIterator<Item = Identity>,
+        now: Now,
+    ) {
+        let families: HashSet<u64> = limits.into_iter().map(Identity::family).collect();
+        if !families.is_empty() {
+            self.give_up(|identity| families.contains(&identity.family()), now);
+        }
     }
 
     /// Returns all that the node holds of these limits, and forgets their refusals.

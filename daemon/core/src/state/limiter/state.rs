@@ -163,22 +163,12 @@ impl LimiterState {
         }));
         self.begin_session(session);
         let terms = |limit: &Arc<Limit>| (limit.max, limit.has_key, limit.is_read);
-        let is_changed = |identity: Identity| {
-            fresh.get(&identity).map(terms) != former.get(&identity).map(terms)
+        let is_changed = |identity: &&Identity| {
+            fresh.get(identity).map(terms) != former.get(identity).map(terms)
         };
         // A limit that is new in this view may already have counters, from an earlier view.
-        if fresh.keys().chain(former.keys()).copied().any(is_changed) {
-            // A counter that has begun under a variant may have quota of the limit itself by now.
-            let may_be_variant = |identity| {
-                fresh
-                    .get(&identity)
-                    .is_none_or(|limit: &Arc<Limit>| limit.variant.is_some())
-            };
-            self.give_up(
-                |identity| is_changed(identity) || may_be_variant(identity),
-                now,
-            );
-        }
+        let changed = fresh.keys().chain(former.keys()).filter(is_changed);
+        self.give_up_families(changed.copied(), now);
         Ok(())
     }
 

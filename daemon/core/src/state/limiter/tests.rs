@@ -552,6 +552,35 @@ fn a_lowered_max_admits_nothing_beyond_it_and_a_raised_one_opens_at_once() {
 }
 
 #[test]
+fn a_new_max_of_a_variant_holds_at_once_for_a_counter_that_began_under_the_limit_itself() {
+    run(async {
+        let team = Arc::new(Limit {
+            scope: Scope::Caller,
+            rule: proto::policy::BUDGET_RULE.into(),
+            ..plain(1, 2)
+        });
+        let takes_over = Identity(2);
+        let raised = |max| {
+            Arc::new(Limit {
+                identity: team.identity.variant(takes_over),
+                variant: Some(proto_ledger::limit::Variant { takes_over }),
+                max,
+                ..(*team).clone()
+            })
+        };
+        let limiter = node(&[&team]).await;
+        admit(&limiter, charge(&team, 1), START).await.unwrap();
+        for (max, further) in [(4, 3), (5, 1)] {
+            let variant = raised(max);
+            limiter.define([&team, &variant], START).await.unwrap();
+            // Both identities end in the same 64 bits, so `charge` gives them one counter.
+            let (calls, _) = admitted(&limiter, charge(&variant, 1), START).await;
+            assert_eq!(calls, further, "{max}");
+        }
+    });
+}
+
+#[test]
 fn a_limit_that_only_counts_never_refuses_but_says_what_it_would_have_done() {
     run(async {
         let limit = Arc::new(Limit {
