@@ -131,7 +131,8 @@ fn another_node_ends_the_shared_session_of_a_node_that_has_stopped() {
     assert_eq!(stopped.wait(), Some(0));
     assert_eq!(server.ended.load(Relaxed), 0, "its agent may return");
     pause(Duration::from_secs(35));
-    eventually("the session is ended", || server.ended.load(Relaxed) == 1);
+    // A DELETE that times out while the clock skips is sent again.
+    eventually("the session is ended", || server.ended.load(Relaxed) > 0);
 }
 
 #[test]

@@ -20,10 +20,12 @@ use std::{
 
 /// Beyond so many, the oldest sessions without a bridge are ended early.
 const SESSIONS_MAX: usize = 16_384;
+/// The pause before the ledger is asked again about a session that may be in use elsewhere.
+const DOUBT_PAUSE: Duration = Duration::from_secs(10);
 
 /// The oldest comes first.
-#[derive(Default)]
-pub(super) struct SharedSessions(Mutex<Vec<SharedSession>>);
+#[derive(Clone, Default)]
+pub(super) struct SharedSessions(Arc<Mutex<Vec<SharedSession>>>);
 
 struct SharedSession {
     key: LocationKey,
@@ -33,6 +35,8 @@ struct SharedSession {
     bridge_seen: Instant,
     /// For how long it had been unused when another node handed it over.
     unused_before: Duration,
+    /// The ledger's record may still name the node that has handed it over.
+    is_inherited: bool,
     prospect: Prospect,
 }
 
@@ -74,6 +78,7 @@ impl SharedSessions {
             bridge: Arc::downgrade(bridge),
             bridge_seen: clock::instant(),
             unused_before: Duration::ZERO,
+            is_inherited: false,
             prospect: if slot.is_local {
                 Prospect::EndsWithBridge
             } else {
@@ -99,21 +104,37 @@ impl SharedSessions {
 
     /// Notes a session of a node that stops.
     pub(super) fn inherit(&self, key: LocationKey, client: Client, unused: Duration) {
-        let mut sessions = lock(&self.0);
-        let id = client.connection.session_id();
-        let is_known =
-            |known: &SharedSession| known.key == key && known.client.connection.session_id() == id;
-        if sessions.iter().any(is_known) {
-            return;
-        }
-        sessions.push(SharedSession {
+        self.add(SharedSession {
             key,
             client,
             bridge: Weak::new(),
             bridge_seen: clock::instant(),
             unused_before: unused,
+            is_inherited: true,
             prospect: Prospect::Resumable,
         });
+    }
+
+    /// Keeps an unused session for one more pause, if there is room for it.
+    fn keep_in_doubt(&self, session: SharedSession, life: Duration) {
+        if lock(&self.0).len() < SESSIONS_MAX {
+            self.add(SharedSession {
+                bridge_seen: clock::instant(),
+                unused_before: life.saturating_sub(DOUBT_PAUSE),
+                ..session
+            });
+        }
+    }
+
+    fn add(&self, session: SharedSession) {
+        let mut sessions = lock(&self.0);
+        let id = session.client.connection.session_id();
+        let is_known = |known: &SharedSession| {
+            known.key == session.key && known.client.connection.session_id() == id
+        };
+        if !sessions.iter().any(is_known) {
+            sessions.push(session);
+        }
     }
 
     /// Takes the sessions that no other process can go on with, because this one stops.
@@ -141,14 +162,16 @@ impl Sessions {
                 || session.prospect == Prospect::EndsWithBridge
                 || session.unused() >= bounds.session_life
         });
-        for session in unused {
+        for mut session in unused {
             let peers = self.peers.clone();
             let abandoned = self.abandoned.clone();
+            let shared = self.shared.clone();
+            let life = bounds.session_life;
             spawn(async move {
                 // Without the ledger's answer, it may be a session that another node has taken
                 // over.
                 let Some(record) = peers.try_location(session.key).await else {
-                    return;
+                    return shared.keep_in_doubt(session, life);
                 };
                 let located = record.and_then(|record| Located::decode(&record));
                 let is_taken_over = matches!(
@@ -158,6 +181,9 @@ impl Sessions {
                 );
                 if !is_taken_over {
                     abandoned.add([session.client]);
+                } else if std::mem::take(&mut session.is_inherited) {
+                    // The record of the node that has stopped ends at about this time too.
+                    shared.keep_in_doubt(session, life);
                 }
             });
         }
