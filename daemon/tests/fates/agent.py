@@ -43,8 +43,11 @@ class Agent:
 
     async def outcome(self, tag: str) -> str:
         """The text of the call's result, or the client's error."""
-        await asyncio.wait([self.outcomes[tag]], timeout=REPLY_SECONDS_MAX)
-        return self.outcomes[tag].result() if self.outcomes[tag].done() else "no reply"
+        outcome = self.outcomes[tag]
+        await asyncio.wait([outcome, self.reading], timeout=REPLY_SECONDS_MAX, return_when=asyncio.FIRST_COMPLETED)
+        if self.reading.done() and not outcome.done():
+            raise Failed(f"the client of {tag} has crashed; its log says why")
+        return outcome.result() if outcome.done() else "no reply"
 
     def cancel(self, tag: str) -> None:
         self.send({"cancel": tag})

@@ -1,7 +1,6 @@
 """The official Python client, driven like client.mjs: python client.py legacy|auto TOKEN URL..."""
 
 import asyncio
-import contextlib
 import json
 import sys
 
@@ -13,31 +12,49 @@ from mcp.client.streamable_http import streamable_http_client
 TIMEOUT = httpx2.Timeout(30, read=300)
 
 
-async def call(client: mcp.Client, tool: str, tag: str, seconds: float) -> None:
-    try:
-        result = await client.call_tool(tool, {"tag": tag, "seconds": seconds})
-        outcome = result.content[0].text
-    except (Exception, asyncio.CancelledError) as error:  # noqa: BLE001
-        outcome = repr(error)
-    print(json.dumps({"tag": tag, "outcome": outcome}), flush=True)
+class Connection:
+    """A client of one URL. The SDK ends a client when one of its requests breaks, so this connects again, as a host does."""
+
+    def __init__(self, mode: str, token: str, url: str) -> None:
+        self.client = asyncio.Future[mcp.Client]()
+        self.keeping = asyncio.create_task(self.keep(mode, token, url))
+
+    async def keep(self, mode: str, token: str, url: str) -> None:
+        while True:
+            http = httpx2.AsyncClient(headers={"Authorization": f"Bearer {token}"}, timeout=TIMEOUT)
+            try:
+                async with http, mcp.Client(streamable_http_client(url, http_client=http), mode=mode) as client:
+                    await client.list_tools()
+                    self.client.set_result(client)
+                    await asyncio.Future()
+            except Exception as error:  # noqa: BLE001
+                if not self.client.done():
+                    self.client.set_exception(error)
+                    return
+                self.client = asyncio.Future()
+
+    async def call(self, tool: str, tag: str, seconds: float) -> None:
+        try:
+            client = await asyncio.shield(self.client)
+            result = await client.call_tool(tool, {"tag": tag, "seconds": seconds})
+            outcome = result.content[0].text
+        except (Exception, asyncio.CancelledError) as error:  # noqa: BLE001
+            outcome = repr(error)
+        print(json.dumps({"tag": tag, "outcome": outcome}), flush=True)
 
 
 async def main(mode: str, token: str, *urls: str) -> None:
-    clients = dict[str, mcp.Client]()
+    connections = {url: Connection(mode, token, url) for url in urls}
     calls = dict[str, asyncio.Task[None]]()
-    async with contextlib.AsyncExitStack() as stack:
-        for url in urls:
-            http = httpx2.AsyncClient(headers={"Authorization": f"Bearer {token}"}, timeout=TIMEOUT)
-            client = mcp.Client(streamable_http_client(url, http_client=http), mode=mode)
-            clients[url] = await stack.enter_async_context(client)
-            await client.list_tools()
-        print(flush=True)
-        while line := await asyncio.to_thread(sys.stdin.readline):
-            order = json.loads(line)
-            if "cancel" in order:
-                calls[order["cancel"]].cancel()
-            else:
-                calls[order["tag"]] = asyncio.create_task(call(clients[order.pop("url")], **order))
+    for connection in connections.values():
+        await connection.client
+    print(flush=True)
+    while line := await asyncio.to_thread(sys.stdin.readline):
+        order = json.loads(line)
+        if "cancel" in order:
+            calls[order["cancel"]].cancel()
+        else:
+            calls[order["tag"]] = asyncio.create_task(connections[order.pop("url")].call(**order))
 
 
 asyncio.run(main(*sys.argv[1:]))
