@@ -150,3 +150,23 @@ fn a_shared_session_in_use_outlasts_a_short_session_life() {
     }
     assert_eq!(session_at(2), first);
 }
+
+#[test]
+fn a_call_is_complete_if_its_client_closes_the_stream_after_the_response() {
+    let server = played(false, |asked| {
+        let response =
+            json!({ "jsonrpc": "2.0", "id": asked.message["id"], "result": { "content": [] } });
+        let head = "200 OK\r\ncontent-type: text/event-stream";
+        asked.raw(head, &format!("data: {response}\n\n"));
+        // The stream stays open until the gateway closes it.
+        let _ = std::io::Read::read(asked.stream, &mut [0]);
+    });
+    let (gate, token) = gate(&json!({ "s": server.entry() }), "");
+    let mut client = gate.client("s", &token);
+    client.initialize("2025-11-25");
+    let mut call = Open::call(&client, "t", json!({}));
+    assert!(call.next()["result"].is_object());
+    drop(call);
+    let record = &gate.audit(1, |record| record["tool"] == "t")[0];
+    assert_eq!([&record["result"], &record["end"]], ["ok", "complete"]);
+}

@@ -78,9 +78,13 @@ impl Waiter {
         let _delay = shared.metrics.delayed.enter(recorder.record());
         let mut phases = shared.drain.subscribe();
         let session = protocol.session.as_ref().map(|session| session.key);
+        let mut is_cancelled = false;
         let may_go_on = tokio::select! { biased;
             cut = cut_short => cut,
-            () = shared.waiting.cancellation(session, id.unwrap_or_default()) => Ok(false),
+            () = shared.waiting.cancellation(session, id.unwrap_or_default()) => {
+                is_cancelled = true;
+                Ok(false)
+            }
             () = Drain::reached(&mut phases, Phase::Draining) => Ok(false),
             has_place = self.until_awaited(shared, &room) => Ok(has_place),
             () = sleep_until(since + room.longest + AGAIN_PAUSE) => Ok(false),
@@ -97,7 +101,13 @@ impl Waiter {
             ..Facts::default()
         };
         context.facts = Some(facts.into());
-        may_go_on?.then_some(()).ok_or(room.denial)
+        let mut denial = room.denial;
+        if is_cancelled {
+            // It is the client that has ended this call, and not the limit.
+            denial.label = "unsent";
+            denial.rule = None;
+        }
+        may_go_on?.then_some(()).ok_or(denial)
     }
 
     /// Returns `false` if too many calls wait.

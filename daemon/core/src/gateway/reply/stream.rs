@@ -136,6 +136,9 @@ impl Relay {
             };
             let exchange = &mut self.exchange;
             match interrupt {
+                // The Python SDK closes a stream as soon as it has its response. If the client has
+                // not taken all of that, the delivery's receipt says so.
+                Interrupt::Left if exchange.progress.state.is_answered() => return End::Complete,
                 Interrupt::Left => {
                     exchange.decision.left.set();
                     if exchange.is_abandoned() {
