@@ -241,6 +241,14 @@ groups:
           summary: "The server {{ $labels.server }} keeps answering {{ $labels.job }} with 429"
           description: "`tollgate audit --since 10m --server {{ $labels.server }} --by grant` shows who calls it most. Limit those, or raise its quota."
 
+      - alert: TollgateServerAtItsLimit
+        expr: sum by (job, server) (increase(tollgate_server_busy_total[2m])) > 0
+        for: 3m
+        labels: { severity: warning }
+        annotations:
+          summary: "A limit of the server {{ $labels.server }} keeps denying the calls of {{ $labels.job }}"
+          description: "The server's page in the dashboard shows which limit is full, and who uses most of it. Limit those callers, or raise the limit."
+
       - alert: TollgateCallsKeepFailing
         expr: max by (job) (tollgate_failing_callers) > 0
         for: 2m

@@ -105,6 +105,10 @@ servers:
     list_ttl: 5m
     # What a call costs, by a tool's own name or by a pattern; at most 1,000. Default: every tool is free.
     #prices: { "export_*": 0.25, translate_tickets: { price: 0.04, times: args.count } }
+    # What it can bear from all grants together: requests in a window, or calls in flight; at most 32. Default: none.
+    #limits:
+      #- { counter: quota, window: minute, max: 600, rolling: true, on_unreachable: deny, on_deny: "The help desk is busy." }
+      #- { tools: "export_*", max_in_flight: 1, wait: 30s }
     # Overrides by a tool's own name, which policies and the audit trail keep; at most 1,000. Default: none.
     #tools:
       #search_tickets:

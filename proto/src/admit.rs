@@ -8,7 +8,10 @@ pub use items::named_pages;
 
 use crate::{
     mcp::{self, Era, META_CAPABILITIES, Method, Named, Violation},
-    policy::{ArgumentTypes, Denial, Keys, Policy, Target, TargetKind, ToolCall, Usage, Verdict},
+    policy::{
+        ArgumentTypes, Denial, Keys, Policy, ServerLimit, Target, TargetKind, ToolCall, Usage,
+        Verdict,
+    },
     scan::{self, Envelope, Kind, Refusal, Value, splice},
 };
 use proto_ledger::{
@@ -302,10 +305,11 @@ impl PaidCall {
     }
 
     /// Whether an answer at this time must still take this charge. One whose window has ended is taken again: questions could
-    /// otherwise be saved up, and all be answered in one window.
+    /// otherwise be saved up, and all be answered in one window. To its server, each answer is another request.
     pub fn still_owes(&self, charge: &Charge<'_>, unix_ms: u64) -> bool {
         match charge.limit.kind {
             limit::Kind::InFlight => true,
+            limit::Kind::Rate(_) if ServerLimit::is(charge.limit) => true,
             limit::Kind::Rate(window) => window.id(self.unix_ms) != window.id(unix_ms),
         }
     }

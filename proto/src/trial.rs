@@ -14,7 +14,7 @@ use crate::{
     mcp::{self, Era},
     policy::{
         Baseline, Budget, Code, Dispatch, InnerTool, KnownTools, Loaded, Policy, PreparedArguments,
-        Prices, Risk, Target, TargetKind, Verdict, compile,
+        Prices, Risk, ServerLimit, Target, TargetKind, Verdict, compile,
         report::{CallReport, NOWHERE, one_call, problems_text},
     },
     replies::{Awaited, Reader, ReplyRules, ResponseKind},
@@ -64,6 +64,7 @@ pub struct Circumstances<'a> {
     /// The server has `pin: enforce`.
     pub enforces_pins: bool,
     pub prices: Option<&'a Prices>,
+    pub server_limits: &'a [ServerLimit],
     /// One for each grant that has the policy at this server. The call is denied if all deny it.
     pub budgets: &'a [Option<&'a Budget>],
 }
@@ -191,6 +192,7 @@ impl Attempt<'_> {
             }),
             prices: around.prices,
             budget: self.budget,
+            server_limits: around.server_limits,
             enforces_pins: around.enforces_pins && target.kind == TargetKind::Tool,
             may_name_tool: true,
             is_resumed: false,

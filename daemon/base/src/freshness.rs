@@ -207,8 +207,11 @@ fn has_exempt_calls(policy: &Policy) -> bool {
             .any(|limit| needs_cluster(limit))
 }
 
+/// A server's limit says nothing about a grant, which may have been revoked meanwhile.
 fn goes_on_without_cluster(limit: &Limit) -> bool {
-    limit.kind != Kind::InFlight && limit.on_unreachable == OnUnreachable::Allow
+    limit.kind != Kind::InFlight
+        && limit.on_unreachable == OnUnreachable::Allow
+        && !proto::policy::ServerLimit::is(limit)
 }
 
 /// Calls in flight are counted on each node, and need no cluster.

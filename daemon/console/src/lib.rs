@@ -141,7 +141,9 @@ fn policy_url(visit: &Visit, policy: &str, server: &str, rule: &str) -> String {
     if rule == proto::policy::BUDGET_RULE {
         return visit.url("usage");
     }
-    if !visit.api.has_gateway() && !rule.starts_with('/') {
+    if rule.starts_with(proto::policy::SERVER_RULE)
+        || !visit.api.has_gateway() && !rule.starts_with('/')
+    {
         return servers::url(visit, server);
     }
     visit.url_with(

@@ -43,6 +43,8 @@ fn name(counter: &Counter) -> (String, &str) {
     let rest = rest.split_once('/').map_or(rest, |(_policy, rest)| rest);
     let name = match rest.rsplit_once('/') {
         Some(("*", name)) => format!("all tools · {name}"),
+        Some(("(all)", "_in_flight")) => "all calls".to_owned(),
+        Some(("(all)", name)) => format!("all calls · {name}"),
         Some((tool, name)) if !name.starts_with(['_', '#']) => format!("{tool} · {name}"),
         Some((tool, _)) => tool.to_owned(),
         None => rest.to_owned(),
@@ -182,7 +184,7 @@ pub(super) fn items(
     html! { ul.items { @for counter in counters { (item(visit, counter, usage(counter, [used, max]), more(counter))) } } }
 }
 
-fn usage(counter: &Counter, decimals: [usize; 2]) -> Markup {
+pub(super) fn usage(counter: &Counter, decimals: [usize; 2]) -> Markup {
     let has_fractions = Budget::grant_of(&counter.limit).is_some()
         || counter.used.contains('.')
         || counter.max.contains('.');

@@ -1,7 +1,7 @@
 //! Why a request was denied, as a sentence made from its code and the JSON Pointer of its rule.
 
 use daemon_base::terminal::capital;
-use proto::policy::{BASELINE_RULE, BUDGET_RULE, POSTURE_RULE};
+use proto::policy::{BASELINE_RULE, BUDGET_RULE, POSTURE_RULE, SERVER_RULE};
 
 /// The list that a rule is in.
 fn list_of(rule: &str) -> Option<&str> {
@@ -25,6 +25,9 @@ pub(super) fn sentence(code: &str, rule: &str) -> String {
         ("hidden", _) if rule == "(renamed)" => "The tool has another name here.",
         ("hidden", _) => "The tool is hidden.",
         ("default", _) => "The policy does not list it.",
+        ("limit", _) if rule.starts_with(SERVER_RULE) => {
+            "Its server is busy with the calls of all callers."
+        }
         ("limit", _) => "It would exceed a limit.",
         ("approval", _) => "It needs a person's approval.",
         ("mask", _) if rule == "(placeholder)" => {

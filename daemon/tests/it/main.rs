@@ -72,6 +72,7 @@ mod rules;
 mod schema_spellings;
 mod server_failures;
 mod server_health;
+mod server_limits;
 mod server_streams;
 mod service;
 mod sessions;

@@ -69,6 +69,13 @@ documents:
       - { id: left, who: { sub: ann }, revoked: true }
       - { id: interns, who: { groups: interns }, servers: { s: p, t: null }, expires: "2035-01-01T00:00:00Z" }
       - { id: staff, who: { groups: staff }, servers: { s: p1, t: p1 } }
+  # A server's own limits.
+  - servers:
+      s:
+        url: "https://s.example.com"
+        limits:
+          - { tools: [send], counter: quota, window: minute, max: 60, rolling: true, wait: 5s, on_unreachable: deny, on_deny: Later. }
+          - { max_in_flight: 4 }
   # Budgets and restrictions.
   - auth: { issuer: "https://id.example.com", url: "https://gate.example.com", client_id: gate, own_tokens: true, clients: [loopback] }
     servers: { s: { url: "https://s.example.com", prices: { send: { price: 2, times: args.count, default: 2 } } } }

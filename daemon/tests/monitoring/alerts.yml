@@ -186,6 +186,18 @@ tests:
         exp_samples: [{ labels: '{alertname="TollgateServerThrottled", server="search"}', value: 1 }]
       - { expr: *firing, eval_time: 17m, exp_samples: [] }
 
+  - name: a server that is at its limit for minutes fires, and a short burst does not
+    interval: 15s
+    input_series:
+      - { series: 'tollgate_server_busy_total{job="t", instance="a", server="search"}', values: 0x40 9+9x20 189x20 }
+      - { series: 'tollgate_server_busy_total{job="t", instance="a", server="burst"}', values: 0x40 30x41 }
+    promql_expr_test:
+      - { expr: *firing, eval_time: 12m, exp_samples: [] }
+      - expr: count by (alertname, server) (ALERTS{alertstate="firing"})
+        eval_time: 14m
+        exp_samples: [{ labels: '{alertname="TollgateServerAtItsLimit", server="search"}', value: 1 }]
+      - { expr: *firing, eval_time: 18m, exp_samples: [] }
+
   - name: a budget fires at 80 %, once for all nodes, and ends with its window
     interval: 15s
     input_series:

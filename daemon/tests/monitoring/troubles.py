@@ -230,12 +230,17 @@ def failing_servers(stage: Stage) -> None:
     job.write("a")
     job.start("a")
     job.expect_silence()
-    for url, alert in ((CLOSED, "TollgateServerDown"), (f"{stage.http_server(Throttling)}/mcp", "TollgateServerThrottled")):
+    entries = {
+        "TollgateServerDown": {"url": CLOSED},
+        "TollgateServerThrottled": {"url": f"{stage.http_server(Throttling)}/mcp"},
+        "TollgateServerAtItsLimit": job.base["servers"]["s"] | {"limits": [{"counter": "c", "window": "day", "max": 1}]},
+    }
+    for alert, entry in entries.items():
         def is_raised(alert: str = alert) -> bool:
             job.call("a")
             return alert in job.alerts()
 
-        job.edit("a", servers={"s": {"url": url}})
+        job.edit("a", servers={"s": entry})
         stage.expect(happens(is_raised, seconds=90), f"{alert} is not among {sorted(job.alerts())}")
         stage.report(alert)
 

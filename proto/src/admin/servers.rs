@@ -27,6 +27,9 @@ pub struct HealthList {
 pub struct Health {
     pub server: String,
     pub state: HealthState,
+    /// Its own limits, as this node has them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub limits: Vec<ServerLimit>,
     /// RFC 3339.
     pub last_success: Option<String>,
     /// RFC 3339.
@@ -141,6 +144,15 @@ pub enum HealthState {
     Degraded,
     /// The last request failed.
     Failing,
+}
+
+/// A limit that all callers of a server share.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ServerLimit {
+    /// The limit's hash, as in counters and audit lines.
+    pub identity: String,
+    /// Such as `600 per rolling minute`, or `1 in flight, for export_*`.
+    pub terms: String,
 }
 
 /// Connects to a server and lists its tools. A body is a server's document, which is tried instead of the one of this name.

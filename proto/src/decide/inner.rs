@@ -115,6 +115,7 @@ impl<'a, F: Facts> Judge<'_, 'a, F> {
             || policy.enforces_posture()
             || request.enforces_pins
             || request.prices.is_some() && request.budget.is_some()
+            || (request.server_limits.iter()).any(|own| !own.tools.is_empty())
     }
 
     fn reach_of_call(&self, tool: &str) -> Fact<Reach<'a>, F::Missing> {
@@ -196,6 +197,7 @@ impl<'a, F: Facts> Judge<'_, 'a, F> {
         let Request { policy, prices, .. } = self.request;
         Ok(policy.is_some_and(|policy| policy.has_entry_for(name))
             || prices.is_some_and(|prices| prices.has_entry_for(name))
+            || (self.request.server_limits.iter()).any(|own| own.names(name))
             || self.facts.stop(name).is_some()
             || self.facts.is_listed(name)?)
     }

@@ -13,13 +13,14 @@ mod facts;
 mod inner;
 mod pins;
 mod rules;
+mod server_limits;
 mod webhooks;
 
 pub use facts::{Answer, Fact, Facts, Marked, Pin, PolicyFacts, Unknown};
 
 use crate::{
     admit::{Caller, Subject, named_pages},
-    policy::{Budget, Denial, InnerTool, Policy, Prices, Verdict},
+    policy::{Budget, Denial, InnerTool, Policy, Prices, ServerLimit, Verdict},
     scan::Envelope,
 };
 use inner::Reach;
@@ -69,6 +70,9 @@ steps! {
     Types,
     /// Under [a budget](budgets.md), a call is denied if its cost is unknown or can never fit.
     Budget,
+    /// Under [a server's own limit](server-limits.md), a call is denied if `max` is 0, or if it asks
+    /// for a task that `max_in_flight` could not count.
+    ServerLimits,
 }
 
 /// A message, with the rules that apply to it.
@@ -81,6 +85,7 @@ pub struct Request<'a> {
     pub objections: Option<&'a Objections>,
     pub prices: Option<&'a Prices>,
     pub budget: Option<&'a Budget>,
+    pub server_limits: &'a [ServerLimit],
     pub enforces_pins: bool,
     /// Its tool may be one that calls others, and something may then have a rule for those.
     pub may_name_tool: bool,
@@ -209,6 +214,9 @@ impl<'a, F: Facts> Judge<'_, 'a, F> {
                 self.types()?;
             }
             Step::Budget if request.prices.is_some() && !request.is_resumed => self.budget()?,
+            Step::ServerLimits if !request.server_limits.is_empty() && !request.is_resumed => {
+                self.server_limits();
+            }
             Step::Scanners
             | Step::InnerCall
             | Step::Refusals
@@ -216,7 +224,8 @@ impl<'a, F: Facts> Judge<'_, 'a, F> {
             | Step::Masks
             | Step::Deciders
             | Step::Types
-            | Step::Budget => {}
+            | Step::Budget
+            | Step::ServerLimits => {}
         }
         Ok(())
     }

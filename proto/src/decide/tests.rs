@@ -12,7 +12,7 @@ use proto_ledger::limit::{CounterKey, Limit, Window};
 use serde_json::json;
 
 /// The steps in the order that the manual promises, each with the rule that its denial names.
-const PROMISED: [(Step, &str); 10] = [
+const PROMISED: [(Step, &str); 11] = [
     (Step::Answers, "(answers)"),
     (Step::Scanners, "(scanners)"),
     (Step::Rules, "/tools/call_tool/deny_if/0"),
@@ -23,6 +23,7 @@ const PROMISED: [(Step, &str); 10] = [
     (Step::Deciders, "(decider pdp)"),
     (Step::Types, "(gateway)"),
     (Step::Budget, "(budget)"),
+    (Step::ServerLimits, "(server)/limits/0"),
 ];
 
 /// A call of `call_tool` for `draw`, to which every step applies.
@@ -87,6 +88,13 @@ impl Scene {
             per_person: None,
             window: Window::Duration(60_000),
         };
+        let max = u64::from(!self.denies(Step::ServerLimits));
+        let limits = json!([{ "tools": "draw", "counter": "c", "window": "day", "max": max }]);
+        let limits = crate::doc::parse(&limits.to_string()).unwrap();
+        let limits: Vec<_> = crate::doc::from_node(&limits).unwrap();
+        let limit = crate::policy::dialect::read_server_limits(&limits)
+            .0
+            .remove(0);
         let request = Request {
             message: &message,
             subject: Subject::of(&message, Era::Legacy, None, &[]).unwrap(),
@@ -99,6 +107,7 @@ impl Scene {
             }),
             prices: Some(&Prices::new(vec![("draw".into(), price)])),
             budget: Some(&Budget::new("g", None, terms, NOWHERE.secret)),
+            server_limits: &[crate::policy::ServerLimit::new("s", limit, NOWHERE.secret)],
             enforces_pins: true,
             may_name_tool: true,
             is_resumed: self.is_resumed,

@@ -1,6 +1,6 @@
 //! Compiles a policy for fast evaluation: exact names in a map, globs sorted by length, limits hashed.
 
-mod server;
+pub(super) mod server;
 
 use self::server::LimitName;
 use super::{

@@ -514,6 +514,25 @@ pub struct Limit {
     pub rolls_by_default: bool,
 }
 
+/// One of a server's own limits.
+#[derive(Clone, Debug)]
+pub struct ServerLimit {
+    /// Its place in the server's entry, such as `/limits/0`.
+    pub pointer: String,
+    /// Names and patterns, sorted. Without any, it counts every request that a limit can count.
+    pub tools: Vec<String>,
+    pub limit: Limit,
+    pub on_deny: Option<String>,
+}
+
+impl ServerLimit {
+    pub(super) fn shares_counter(&self, other: &Self) -> bool {
+        self.tools == other.tools
+            && self.limit.counter == other.limit.counter
+            && self.limit.kind == other.limit.kind
+    }
+}
+
 /// What splits a limit's counter.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 #[serde(untagged)]
@@ -820,5 +839,10 @@ fn on_unreachable<S: Serializer>(what: &OnUnreachable, serializer: S) -> Result<
 }
 
 fn refund_on<S: Serializer>(on: &RefundOn, serializer: S) -> Result<S::Ok, S::Error> {
-    (on.invalid_params, on.rpc_error, on.http_5xx, on.tool_error).serialize(serializer)
+    let outcomes = [on.invalid_params, on.rpc_error, on.http_5xx, on.tool_error];
+    serializer.collect_seq(
+        outcomes
+            .into_iter()
+            .chain(on.keeps_rejected.then_some(true)),
+    )
 }

@@ -13,6 +13,7 @@
 //! - `requirements`: on what does the verdict about a tool depend?
 //! - `outlook`: does a tool pass, ask or is it denied?
 //! - `budget`, `prices`: what does a call cost, and to which limits of its grant is that charged?
+//! - `server_limits`: what all callers of a server may ask of it together
 //! - `restricted`: a grant's policy beside those of restrictions
 //! - `inner_rules`: what a policy says about a call that reaches a tool through another
 //! - `together`: the verdict of several policies
@@ -70,6 +71,7 @@ mod risk;
 mod scans;
 mod schema;
 mod sections;
+mod server_limits;
 mod strictness;
 pub(crate) mod text;
 mod together;
@@ -99,4 +101,5 @@ pub use prices::{Price, Prices, UnknownCost};
 pub use requirements::Requirements;
 pub use risk::{Choice, Posture, Rating, Risk, ToolRisk};
 pub use schema::ArgumentTypes;
+pub use server_limits::{SERVER_RULE, ServerLimit};
 pub use uses::Uses;

@@ -106,10 +106,10 @@
     - 'Error 6:33 /tools/a/limits/4/counter a counter''s name has 1 to 128 bytes'
     - 'Error 6:77 /tools/a/limits/4/keys_max `keys_max` bounds the values of `key`, which is missing'
     - 'Error 6:133 /tools/a/limits/5/key this must name one value: [*] names many'
-    - 'Error 7:39 /tools/a/limits/6/max_in_flight 1 to 4294967295'
+    - 'Error 7:39 /tools/a/limits/6/max_in_flight write a number of calls from 1 to 4294967295'
     - 'Note 7:39 /tools/a/limits/6/max_in_flight calls in flight are counted on each node, not over the cluster'
-    - 'Error 7:53 /tools/a/limits/6/counter `counter` does not go with `max_in_flight`'
-    - 'Error 7:68 /tools/a/limits/6/window `window` does not go with `max_in_flight`'
+    - 'Error 7:53 /tools/a/limits/6/counter `counter` does not go with `max_in_flight`: give a limit with a window an entry of its own'
+    - 'Error 7:68 /tools/a/limits/6/window `window` does not go with `max_in_flight`: give a limit with a window an entry of its own'
     - 'Error 7:119 /tools/a/limits/7/max expected a number, found text'
     - 'Error 7:137 /tools/a/limits/7/increment `-1`: the amount is negative'
     - 'Error 8:63 /tools/a/limits/8/max `1.0000001`: the amount is too precise: at most 6 decimals and 15 significant digits'
@@ -533,7 +533,7 @@
     - 'Error 5:52 /all_tools/limits/0/rolling a month has no fixed length…'
     - 'Error 6:47 /all_tools/limits/1/wait a call can wait from 1 to 50 seconds…'
     - 'Note 7:23 /all_tools/limits/2/max_in_flight calls in flight are counted on each node…'
-    - 'Error 7:35 /all_tools/limits/2/rolling `rolling` does not go with `max_in_flight`'
+    - 'Error 7:35 /all_tools/limits/2/rolling `rolling` does not go with `max_in_flight`: give a limit with a window an entry of its own'
 
 - case: a rolling or waiting limit without the value
   document: |

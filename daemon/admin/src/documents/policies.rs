@@ -143,6 +143,7 @@ pub(crate) async fn try_call(
             enforces_pins: rules
                 .is_some_and(|rules| rules.pin == daemon_base::view::PinMode::Enforce),
             prices: rules.and_then(|rules| rules.prices.as_deref()),
+            server_limits: rules.map(|rules| &*rules.limits).unwrap_or_default(),
             ..Circumstances::default()
         };
         tried(&request, &document, around, listed.as_deref())

@@ -94,7 +94,7 @@ pub(crate) fn idle_settings_among(server: &Server, tools: &[Tool]) -> Vec<String
     )
 }
 
-/// Sentences about the overrides, prices and `times` of a server that fit none of its tools, which
+/// Sentences about the overrides, limits, prices and `times` of a server that fit none of its tools, which
 /// are given as names with schemas. This is the one check for servers in files and in the store.
 pub fn idle_settings<'t>(
     server: &Server,
@@ -114,6 +114,12 @@ pub fn idle_settings<'t>(
     {
         if tools.iter().all(|tool| tool.name != name) {
             sentences.push(format!("{}, so its override changes nothing", lacks(name)));
+        }
+    }
+    for pattern in server.rules.limits.iter().flat_map(|own| &own.tools) {
+        if !tools.iter().any(|tool| pattern.matches(tool.name)) {
+            let lacks = lacks(pattern.as_str());
+            sentences.push(format!("{lacks}, so its limit does not count that"));
         }
     }
     let Some(prices) = &server.rules.prices else {

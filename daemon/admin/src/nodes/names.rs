@@ -90,6 +90,7 @@ impl<'a> GrantLimit<'a> {
             let bindings = grant.servers.values();
             let limits = bindings.flat_map(|binding| {
                 let limits = binding.policy.iter().flat_map(|policy| &policy.limits);
+                let limits = limits.chain(binding.server.rules.limits());
                 limits.map(move |limit| (limit, binding))
             });
             let first = grant.servers.values().next();

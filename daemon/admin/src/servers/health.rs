@@ -28,7 +28,8 @@ use http::StatusCode;
 use proto::admin::{
     people::AdminRole,
     servers::{
-        GetHealth, GetTools, Health, HealthList, HealthState, TestServer, Tested, Tool, Tools,
+        GetHealth, GetTools, Health, HealthList, HealthState, ServerLimit, TestServer, Tested,
+        Tool, Tools,
     },
 };
 use proto_ledger::{
@@ -162,8 +163,13 @@ pub(super) fn own_health(state: &AdminState, server: &Server) -> Health {
     let counts = state.figures.own.recent(name);
     let assessed = state.catalog.last_assessed(name);
     let listed = || state.catalog.tools(name)?.count();
+    let limits = server.rules.limits.iter().map(|own| ServerLimit {
+        identity: format!("{:032x}", own.limit.identity.0),
+        terms: own.to_string(),
+    });
     Health {
         server: name.to_string(),
+        limits: limits.collect(),
         last_success: success_ms.map(rfc3339),
         last_failure: error.as_ref().map(|error| rfc3339(error.unix_ms)),
         last_error_code: error.as_ref().map(|error| error.code.to_owned()),

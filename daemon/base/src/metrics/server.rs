@@ -38,6 +38,7 @@ pub struct ServerMetrics {
     pub(super) processes: Gauge,
     pub(super) stdio_skipped: Counter,
     refunds: Counter,
+    busy: Counter,
 }
 
 #[derive(Debug, Default)]
@@ -68,6 +69,7 @@ impl ServerMetrics {
             processes: registry.gauge(PROCESSES, server()),
             stdio_skipped: registry.counter(STDIO_SKIPPED, server()),
             refunds: registry.counter(REFUNDS, server()),
+            busy: registry.counter(SERVER_BUSY, server()),
         }
     }
 
@@ -182,6 +184,10 @@ impl ServerMetrics {
     #[cold]
     pub fn tool_error(&self, result: &'static str) {
         self.tool_errors.count([result]);
+    }
+    /// Counts a request that one of the server's own limits has denied.
+    pub fn busy(&self) {
+        self.busy.increment(1);
     }
     /// Counts a charge that was refunded.
     pub fn refunded(&self) {

@@ -70,6 +70,8 @@ metrics! {
         "The share of a grant's budget that is spent or lost in its window, from 0 to 1. Only voters have it.";
     FAILING_CALLERS: Gauge "tollgate_failing_callers" []
         "Pairs of a caller and a tool whose last ten or more calls have failed, on all nodes together, up to 100. Only the leader counts them.";
+    SERVER_BUSY: Counter "tollgate_server_busy_total" ["server"]
+        "Requests that were denied because one of the server's own limits was reached.";
     REFUNDS: Counter "tollgate_refunds_total" ["server"]
         "Charges refunded because the upstream certainly did not act.";
     HTTP_ERRORS: Counter "tollgate_http_protocol_errors_total" []

@@ -5,7 +5,7 @@ use super::{Grant, HttpTarget, Identity, View};
 use proto::{
     mask::{Credential, Credentials},
     mcp::overrides::ToolOverrides,
-    policy::{Budget, Policy, Prices, Uses},
+    policy::{Budget, Policy, Prices, ServerLimit, Uses},
 };
 use proto_ledger::marks::report_interval_ms;
 use serde::{Deserialize, Serialize};
@@ -59,6 +59,7 @@ pub struct ServerRules {
     pub list_ttl: Option<Duration>,
     pub overrides: Option<Arc<ToolOverrides>>,
     pub prices: Option<Arc<Prices>>,
+    pub limits: Arc<[ServerLimit]>,
     /// Where it may post events. [`Self::ANY_ORIGIN`] cannot be configured.
     pub webhook_origins: Vec<String>,
     /// The secrets in its headers, its URL and its environment.
@@ -85,6 +86,11 @@ impl ServerRules {
     pub fn allows_webhook(&self, origin: &str) -> bool {
         let mut listed = self.webhook_origins.iter();
         listed.any(|listed| listed == origin || listed == Self::ANY_ORIGIN)
+    }
+
+    /// Its own limits, as the ledger knows them.
+    pub fn limits(&self) -> impl Iterator<Item = &Arc<proto_ledger::limit::Limit>> {
+        self.limits.iter().map(|own| &own.limit)
     }
 
     pub fn is_pinned(&self) -> bool {
@@ -290,7 +296,9 @@ impl View {
     /// The limits that the ledger must know for this view. One may come several times.
     pub fn limits(&self) -> impl Iterator<Item = &Arc<proto_ledger::limit::Limit>> {
         let of_policies = self.policies.values().flat_map(|used| &used.policy.limits);
-        of_policies.chain(self.budgets().flat_map(|budget| budget.limits()))
+        let of_budgets = self.budgets().flat_map(|budget| budget.limits());
+        let of_servers = self.servers.values().flat_map(|own| own.rules.limits());
+        of_policies.chain(of_budgets).chain(of_servers)
     }
 
     /// Sentences about policies that do not fit a server or a grant which they are bound to.

@@ -141,6 +141,8 @@ fn limit(limit: &Limit) -> Vec<(&'static str, Node)> {
     }
     if limit.refund_on.rpc_error {
         keys.push(("refund_on", list([text("rpc_error")])));
+    } else if matches!(limit.scope, Scope::Server | Scope::All) {
+        keys.push(("refund_on", list([text("rejected")])));
     }
     keys
 }

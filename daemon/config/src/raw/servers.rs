@@ -9,7 +9,10 @@ use crate::{
 use daemon_base::view::{
     AssertionAudience, HttpTransport, KnownProvider, OAuthMode, PinMode, SecretMethod, State,
 };
-use proto::doc::{Entries, OneOrMany, Spanned};
+use proto::{
+    doc::{Entries, OneOrMany, Spanned},
+    policy::dialect::ServerLimitIn,
+};
 use schemars::JsonSchema;
 use serde::{
     Deserialize, Deserializer, Serialize,
@@ -155,6 +158,11 @@ pub struct Server {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(extend("x-key" = [NeverBlank, Shown]))]
     pub prices: Option<Entries<Spanned<super::Price>>>,
+    /// What it can bear from all grants together: requests in a window, or calls in flight. At most
+    /// 32. Default: none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(extend("x-key" = [NeverBlank, Shown]))]
+    pub limits: Option<Vec<Spanned<ServerLimitIn>>>,
 }
 
 /// The value of a header.

@@ -207,7 +207,7 @@ impl Resolver<'_> {
         let (policies, policy_texts) = self.policies(&config, &document, &resources.compile);
         resources.policies = policies;
         self.earlier = Some(earlier.contents.clone());
-        resources.servers = self.servers(&config, node, &bounds, &resources.compile.baseline);
+        resources.servers = self.servers(&config, node, &bounds, &resources.compile);
         self.earlier = None;
         resources.access = self.access_sets(&config, node, &resources);
         let servers = resources.usable_servers();

@@ -134,7 +134,7 @@ fn read_server(
             value: name.to_owned(),
             at: node.at,
         };
-        resolver.one_server(&name, &raw, with.bounds, &with.compile.baseline)
+        resolver.one_server(&name, &raw, with.bounds, with.compile)
     })
 }
 

@@ -1,4 +1,4 @@
-//! A server's pins and overrides.
+//! A server's pins, overrides and limits.
 
 use super::Resolver;
 use crate::raw;
@@ -6,8 +6,10 @@ use daemon_base::view::ServerRules;
 use proto::{
     doc::{Entries, Spanned, suggest},
     mcp::overrides::{ToolOverride, ToolOverrides},
+    policy::{ServerLimit, dialect::read_server_limits},
 };
-use std::collections::BTreeMap;
+use proto_ledger::limit::HashKey;
+use std::{collections::BTreeMap, sync::Arc};
 
 const OVERRIDES_MAX: usize = 1_000;
 const TEXT_BYTES_MAX: usize = 64 << 10;
@@ -38,6 +40,22 @@ impl Resolver<'_> {
             webhook_origins: self.webhook_origins(raw),
             ..secrets
         }
+    }
+
+    pub(super) fn server_limits(
+        &mut self,
+        server: &str,
+        raw: &raw::Server,
+        secret: &HashKey,
+    ) -> Arc<[ServerLimit]> {
+        let (limits, problems) = read_server_limits(raw.limits.as_deref().unwrap_or_default());
+        for problem in problems {
+            self.add(problem.severity, problem.at, problem.message);
+        }
+        let limits = limits.into_iter();
+        limits
+            .map(|read| ServerLimit::new(server, read, secret))
+            .collect()
     }
 
     fn webhook_origins(&mut self, raw: &raw::Server) -> Vec<String> {

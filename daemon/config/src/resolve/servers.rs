@@ -1,6 +1,6 @@
 //! Servers: exactly one way to reach each, with values for headers and environments.
 
-use super::{Entry, PEM_BYTES, Resolver, Unusable, secrets::stand_in};
+use super::{Entry, PEM_BYTES, Resolver, Unusable, policies::CompileSettings, secrets::stand_in};
 use crate::{
     given_secrets::{has_secret, quotable_program},
     raw,
@@ -12,10 +12,7 @@ use daemon_base::{
     view::{DefinedIn, HttpTarget, Server, Transport},
 };
 use http::{HeaderName, HeaderValue, Uri, header};
-use proto::{
-    doc::{Entries, Node, Pos, Spanned},
-    policy::Baseline,
-};
+use proto::doc::{Entries, Node, Pos, Spanned};
 use proto_ledger::id::ServerName;
 use rustls::pki_types::{CertificateDer, pem::PemObject};
 use std::{collections::BTreeMap, path::PathBuf, sync::Arc, time::Duration};
@@ -48,7 +45,7 @@ impl Resolver<'_> {
         config: &raw::Config,
         node: &Node,
         bounds: &Bounds,
-        baseline: &Baseline,
+        compile: &CompileSettings,
     ) -> BTreeMap<String, Entry<Server>> {
         // One that could not be read whole is known all the same.
         let named = node.field("servers").map_or(&[][..], Node::entries);
@@ -57,7 +54,7 @@ impl Resolver<'_> {
             .map(|entry| (entry.key.clone(), Err(Unusable::Broken)));
         let mut servers: BTreeMap<_, _> = named.collect();
         for (name, raw) in config.servers.iter() {
-            if let Some(server) = self.one_server(name, raw, bounds, baseline) {
+            if let Some(server) = self.one_server(name, raw, bounds, compile) {
                 servers.insert(name.value.clone(), Ok(Arc::new(server)));
             }
         }
@@ -69,13 +66,14 @@ impl Resolver<'_> {
         name: &Spanned<String>,
         raw: &raw::Server,
         bounds: &Bounds,
-        baseline: &Baseline,
+        compile: &CompileSettings,
     ) -> Option<Server> {
         self.name(name, "server");
         self.referenced.clear();
         let transport = self.transport(name, raw, bounds)?;
-        let secrets = self.server_secrets(name, &transport, baseline);
-        let rules = self.server_rules(raw, secrets);
+        let secrets = self.server_secrets(name, &transport, &compile.baseline);
+        let mut rules = self.server_rules(raw, secrets);
+        rules.limits = self.server_limits(name, raw, &compile.secret);
         Some(Server {
             name: ServerName::new(name),
             origin: self.origin,

@@ -4,6 +4,7 @@ pub(super) mod changes;
 mod conflict;
 mod connections;
 mod form;
+mod limits;
 mod pasted;
 mod prices;
 mod save;
@@ -189,6 +190,7 @@ async fn show(visit: Visit) -> Reply {
     let mut sessions = sessions.map(|held| held.sessions).unwrap_or_default();
     sessions.retain(|session| session.server == name);
     let is_ill = matches!(health.state, HealthState::Failing | HealthState::Degraded);
+    let limits = limits::card(&visit, &health).await;
     let unknown = Tools::default();
     let listed = tools.as_ref().and_then(|tools| tools.as_ref().ok());
     let document = document.filter(|_| server.version.is_some());
@@ -209,6 +211,7 @@ async fn show(visit: Visit) -> Reply {
         @if health.loses_sessions { (ui::notice(Tone::Warn, ui::message(&format!("This server {}.", Health::HIDDEN_REPLICAS)))) }
         (changes::notice(&visit, &health))
         (figures(&server, &health, is_stopped))
+        (limits)
         (connections)
         (grants)
         (tool_card(&visit, &name, &listing, tools))

@@ -281,6 +281,7 @@ fn answer_at<'a>(
     let budgets: Vec<_> = bindings.map(|binding| binding.budget.as_deref()).collect();
     let around = Circumstances {
         prices: rules.and_then(|rules| rules.prices.as_deref()),
+        server_limits: rules.map(|rules| &*rules.limits).unwrap_or_default(),
         budgets: &budgets,
         baseline: view.map(|view| (&*view.baseline, server)),
         tools: tools.as_ref().map(|tools| tools as _),

@@ -72,9 +72,11 @@ pub enum Kind {
     InFlight,
 }
 
-/// Outcomes, beside `unsent` and `rejected`, after which a charge is refunded.
+/// Outcomes after which a charge is refunded. The default has all in which no tool can have run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RefundOn {
+    /// A rejected request stays charged, because the server's own quota has counted it.
+    pub keeps_rejected: bool,
     /// JSON-RPC -32600 or -32602, HTTP 400 or 422.
     pub invalid_params: bool,
     /// Any JSON-RPC error reply, and whatever `invalid_params` includes.
@@ -90,7 +92,8 @@ impl RefundOn {
     pub fn covers(self, outcome: Outcome) -> bool {
         match outcome {
             Outcome::Acted => false,
-            Outcome::Unsent | Outcome::Rejected => true,
+            Outcome::Unsent | Outcome::OtherEra => true,
+            Outcome::Rejected => !self.keeps_rejected,
             Outcome::InvalidParams => self.invalid_params || self.rpc_error,
             Outcome::RpcError => self.rpc_error,
             Outcome::Http5xx => self.http_5xx,
@@ -198,6 +201,9 @@ pub enum Outcome {
     Acted,
     /// The call certainly did not reach the server: connection refused, or request not fully written.
     Unsent,
+    /// The server speaks another era or transport. The gateway sends the call again in that form,
+    /// and charges it then.
+    OtherEra,
     /// The server rejected the request before any tool ran: HTTP 401, 403, 404, 405, 413, 415 or 429, or JSON-RPC
     /// -32700, -32600, -32601 or -32020 to -32022.
     Rejected,

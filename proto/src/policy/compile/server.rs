@@ -92,7 +92,7 @@ impl Rules {
     }
 }
 
-fn label(parts: &[&str]) -> Arc<str> {
+pub(in crate::policy) fn label(parts: &[&str]) -> Arc<str> {
     let mut label = parts.join("/");
     if label.len() > LABEL_BYTES_MAX {
         label.truncate(label.floor_char_boundary(LABEL_BYTES_MAX));

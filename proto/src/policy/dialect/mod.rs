@@ -28,6 +28,7 @@ mod stored;
 
 pub use baseline::{BaselineDocument, load_baseline};
 pub use names::is_void_name;
+pub use native::{ServerLimitIn, read_server_limits};
 
 pub use limit::window as written_window;
 

@@ -24,6 +24,7 @@ use crate::{
     },
 };
 use limits::LimitIn;
+pub use limits::{ServerLimitIn, read_server_limits};
 use proto_ledger::{
     limit::Window,
     marks::{LAST_MS_MAX, MARKS_MAX},
@@ -76,7 +77,7 @@ pub(in crate::policy) struct Document {
     marks_last: Option<Spanned<Any>>,
 }
 
-#[derive(Clone, Copy, Debug, Deserialize, JsonSchema)]
+#[derive(Clone, Copy, Debug, Deserialize, serde::Serialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub(in crate::policy) enum Allow {
     /// Allowed.

@@ -3,8 +3,8 @@
 use crate::{
     doc::Pos,
     policy::{
-        BASELINE_RULE, BUDGET_RULE, Code, Denial, Loaded, POSTURE_RULE, Question, Target, Verdict,
-        ir, text,
+        BASELINE_RULE, BUDGET_RULE, Code, Denial, Loaded, POSTURE_RULE, Question, SERVER_RULE,
+        Target, Verdict, ir, text,
     },
 };
 use proto_ledger::limit::{Kind, Limit};
@@ -184,7 +184,10 @@ impl CallReport {
         };
         if let Some((rule, at)) = &self.rule {
             let _ = write!(out, " by {rule}");
-            if ![BASELINE_RULE, BUDGET_RULE, "(pin)", "(inner call)"].contains(&&**rule) {
+            let is_elsewhere = [BASELINE_RULE, BUDGET_RULE, "(pin)", "(inner call)"]
+                .contains(&&**rule)
+                || rule.starts_with(SERVER_RULE);
+            if !is_elsewhere {
                 let _ = write!(out, " at {file}:{at}");
             }
         }

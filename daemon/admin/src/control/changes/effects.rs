@@ -347,8 +347,20 @@ fn is_stricter_value(part: Part, key: &ChangedKey<'_>) -> bool {
             .was
             .zip(key.is)
             .is_some_and(|(was, is)| costs_as_much(was, is)),
+        (Part::Server, ["limits"]) => {
+            let [was, is] = [key.was, key.is].map(|own| own.and_then(Value::as_array));
+            let is_kept = |old| (is.into_iter().flatten()).any(|new| admits_no_more(old, new));
+            was.into_iter().flatten().all(is_kept)
+        }
         _ => false,
     }
+}
+
+/// Whether a server's new limit has the counter of an old one, and at most its `max`.
+fn admits_no_more(old: &Value, new: &Value) -> bool {
+    let same = ["tools", "counter", "window", "rolling", "on_unreachable"];
+    let is_lower = |key: &&str| new[key].as_u64() <= old[key].as_u64();
+    same.iter().all(|key| new[key] == old[key]) && ["max", "max_in_flight"].iter().all(is_lower)
 }
 
 /// Whether no call gets cheaper. A new entry could take a tool from a pattern with a higher price.

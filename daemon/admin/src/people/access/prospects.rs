@@ -51,6 +51,7 @@ impl Prospects<'_> {
             tools: self.listed.map(|tools| tools as _),
             enforces_pins: rules.pin == PinMode::Enforce,
             prices: rules.prices.as_deref(),
+            server_limits: &rules.limits,
             budgets: &[budget],
             ..Circumstances::default()
         };

@@ -97,6 +97,7 @@ pub(super) fn follows_inner_calls(binding: &Binding, view: &View) -> bool {
     let rules = &binding.server.rules;
     (binding.policy.as_ref()).is_some_and(|policy| policy.follows_inner_calls())
         || rules.prices.is_some()
+        || rules.limits.iter().any(|own| !own.tools.is_empty())
         || rules.pin == PinMode::Enforce
         || view.stops.is_some()
 }
@@ -238,6 +239,7 @@ impl<'a> Checks<'a> {
             objections: self.prepared.map(|prepared| &prepared.objections),
             prices: server.rules.prices.as_deref(),
             budget: self.binding.budget.as_deref(),
+            server_limits: &server.rules.limits,
             enforces_pins: self.enforces_pins(),
             may_name_tool: subject.tool().is_some() && follows_inner_calls(self.binding, self.view),
             is_resumed: self.is_resumed,

@@ -12,10 +12,13 @@ use crate::{
 use daemon_base::{bounds::Bound, clock, heap::rarely};
 use proto::{
     admit::{PaidCall, Subject, counts_in_flight},
-    policy::{BUDGET_RULE, Budget, Charges, Code, Denial, Hold, Policy, Target},
+    policy::{BUDGET_RULE, Budget, Charges, Code, Denial, Hold, Policy, ServerLimit, Target},
 };
-use proto_ledger::limit::{Charge, Limit, Outcome};
+use proto_ledger::limit::{Charge, Kind, Limit, Outcome};
 use std::time::Duration;
+
+/// When to try a busy server again. Nobody knows when its calls in flight will end.
+const PLACE_RETRY_MS: u64 = 1_000;
 
 impl Checks<'_> {
     /// Gives the recorder the call's quota, unless this returns what the call must wait for.
@@ -85,7 +88,7 @@ impl Checks<'_> {
             let room = Room {
                 key: charge.key,
                 caller: charge.grant.into(),
-                longest: longest_wait(charges),
+                longest: self.longest_wait(charges),
                 awaited,
                 denial: without_quota(refused, charges, policy, |denial| {
                     self.denied(subject, denial, recorder)
@@ -116,6 +119,22 @@ impl Checks<'_> {
         Some(NeededFact::Answers(names.collect(), question.clone()).into())
     }
 
+    /// All waits of a call share one deadline, so a short `wait` is not used up by a longer one.
+    /// Whoever writes a server's limit does not know how patient each agent is, so `hold_max` bounds
+    /// its wait.
+    fn longest_wait(&self, charges: &[Charge<'_>]) -> Duration {
+        let hold_max = self.context.caller.grant.terms.hold_max;
+        let delaying = charges.iter().filter(|charge| charge.limit.delays());
+        let waits = delaying.map(|Charge { limit, .. }| {
+            let wait = Duration::from_millis(limit.wait_ms);
+            match hold_max {
+                Some(hold_max) if ServerLimit::is(limit) => wait.min(hold_max),
+                Some(_) | None => wait,
+            }
+        });
+        waits.max().unwrap_or_default()
+    }
+
     fn waited(&self) -> Option<Duration> {
         self.context.facts.as_ref()?.waited
     }
@@ -138,7 +157,7 @@ impl Checks<'_> {
         let may_fit_later = refused.code == Code::Limit || refused.unspent == Unspent::Held;
         let charge = charges.get(refused.index).filter(|_| may_fit_later)?;
         let waited = self.waited().unwrap_or_default();
-        let left = longest_wait(charges).saturating_sub(waited);
+        let left = self.longest_wait(charges).saturating_sub(waited);
         if charge.limit.wait_ms == 0 || left.is_zero() || self.context.batch_index.is_some() {
             return None;
         }
@@ -178,7 +197,9 @@ impl Checks<'_> {
                 .filter(|_| refused.code == Code::Limit)?
                 .limit;
             let pause = refused.retry_after_ms.map(Duration::from_millis);
-            if limit.wait_ms == 0 || pause.is_none_or(|pause| pause > longest_wait(&hold.charges)) {
+            if limit.wait_ms == 0
+                || pause.is_none_or(|pause| pause > self.longest_wait(&hold.charges))
+            {
                 self.shared.budgets.note_refusal(&refused, &charges);
                 return Some(limit_denial(&refused, limit, policy));
             }
@@ -186,13 +207,6 @@ impl Checks<'_> {
             charges.remove(refused.index);
         }
     }
-}
-
-/// All waits of a call share one deadline, so a short `wait` is not used up by a longer one.
-fn longest_wait(charges: &[Charge<'_>]) -> Duration {
-    let delaying = charges.iter().filter(|charge| charge.limit.delays());
-    let waits_ms = delaying.map(|charge| charge.limit.wait_ms);
-    Duration::from_millis(waits_ms.max().unwrap_or(0))
 }
 
 /// Records the refusal by a limit in shadow mode, and removes what the call is then not charged.
@@ -236,6 +250,9 @@ fn limit_denial<'a>(refused: &ReserveError, limit: &'a Limit, policy: &'a Policy
     }
     if let Some(message) = Budget::spent(limit, clock::now().unix_ms) {
         denial.message = message.into();
+    }
+    if limit.kind == Kind::InFlight && ServerLimit::is(limit) {
+        denial.retry_after_ms = Some(PLACE_RETRY_MS);
     }
     if let Unspent::Lost(lost) = refused.unspent {
         policy.note_lost(&mut denial, limit, lost);

@@ -308,6 +308,10 @@ impl Recorder {
         if reply.decision == "error" && reply.side == "upstream" && !is_counted {
             self.server_failed(reply.label);
         }
+        let is_of_server = |rule: &String| rule.starts_with(proto::policy::SERVER_RULE);
+        if reply.label == "limit" && reply.rule.as_ref().is_some_and(is_of_server) {
+            self.caller.metrics.busy();
+        }
         if let Some(bound) = reply.bound {
             self.refused_by(bound);
         }

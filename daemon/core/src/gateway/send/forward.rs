@@ -121,7 +121,7 @@ fn settle(failure: Failure, exchange: &mut Exchange) -> Forwarded {
     let mut is_late = false;
     let (outcome, forwarded) = match failure {
         Failure::Cancelled => (Outcome::Unsent, Forwarded::Cancelled),
-        Failure::Mismatch => (Outcome::Rejected, Forwarded::NotExecuted),
+        Failure::Mismatch => (Outcome::OtherEra, Forwarded::NotExecuted),
         Failure::Local(reply) => (Outcome::Unsent, Forwarded::Local(*reply)),
         Failure::Server(error) if error.kind == ErrorKind::SessionGone => {
             let decision = &exchange.decision;

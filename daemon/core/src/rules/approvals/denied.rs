@@ -63,6 +63,7 @@ impl Withdrawals {
         let around = Circumstances {
             tools: tools.as_deref().map(|tools| tools as _),
             prices: binding.server.rules.prices.as_deref(),
+            server_limits: &binding.server.rules.limits,
             budgets: &[binding.budget.as_deref()],
             ..Circumstances::default()
         };

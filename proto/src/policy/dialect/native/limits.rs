@@ -1,5 +1,9 @@
 //! Limits of the native dialect.
 
+mod of_server;
+
+pub use of_server::{ServerLimitIn, read_server_limits};
+
 use super::{Allow, Diagnostics, below, condition, limit};
 use crate::{
     doc::{Any, OneOrMany, Pos, Spanned},
@@ -21,7 +25,7 @@ const CALLS_MAX: u32 = 100_000;
 const KEY_PATHS_MAX: usize = 16;
 
 /// A limit: `counter`, `window` and `max`, or `max_in_flight` alone.
-#[derive(Debug, Deserialize, JsonSchema)]
+#[derive(Debug, Default, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 #[schemars(extend("anyOf" = [{"required": ["counter", "window", "max"]}, {"required": ["max_in_flight"]}]))]
 pub(in crate::policy) struct LimitIn {
@@ -65,7 +69,8 @@ pub(in crate::policy) struct LimitIn {
     max_in_flight: Option<Spanned<u64>>,
     /// What happens when quota cannot be had from the cluster. Default: `deny`.
     on_unreachable: Option<Allow>,
-    /// Outcomes, besides a call that certainly did not act, that give back what was taken. Default: none.
+    /// Outcomes, besides a call that was never sent, that give back what was taken. Each includes
+    /// `rejected`. Default: `rejected`, but none with `scope: server` or `all`.
     refund_on: Option<Vec<RefundOnIn>>,
     /// Most that is given back in one window on a node. Default: `max`.
     #[schemars(with = "Option<f64>", range(min = 0))]
@@ -94,6 +99,8 @@ pub(in crate::policy) enum ScopeIn {
 #[derive(Clone, Copy, Debug, Deserialize, JsonSchema, PartialEq)]
 #[serde(rename_all = "snake_case")]
 pub(in crate::policy) enum RefundOnIn {
+    /// The server has refused the request before any tool ran, for example with HTTP status 429.
+    Rejected,
     /// JSON-RPC error -32600 or -32602, HTTP status 400 or 422.
     InvalidParams,
     /// Any JSON-RPC error, and all of `invalid_params`.
@@ -209,7 +216,10 @@ pub(super) fn limit(
             Some(Allow::Allow) => OnUnreachable::Allow,
             Some(Allow::Deny) | None => OnUnreachable::Deny,
         },
-        refund_on: refund_on(read.refund_on.as_deref().unwrap_or_default()),
+        refund_on: refund_on(
+            read.refund_on.as_deref().unwrap_or_default(),
+            scope(read.scope),
+        ),
         refund_max,
         wait_ms,
         rolls_by_default: false,
@@ -314,8 +324,10 @@ fn scope(read: Option<ScopeIn>) -> Scope {
     }
 }
 
-fn refund_on(read: &[RefundOnIn]) -> RefundOn {
+fn refund_on(read: &[RefundOnIn], scope: Scope) -> RefundOn {
     RefundOn {
+        // A limit that all callers share protects the server, which has to bear rejected requests too.
+        keeps_rejected: read.is_empty() && matches!(scope, Scope::Server | Scope::All),
         invalid_params: read.contains(&RefundOnIn::InvalidParams),
         rpc_error: read.contains(&RefundOnIn::RpcError),
         http_5xx: read.contains(&RefundOnIn::Http5xx),
@@ -348,7 +360,7 @@ fn in_flight(
             diagnostics.error(
                 at,
                 below(&place.pointer, key),
-                format!("`{key}` does not go with `max_in_flight`"),
+                format!("`{key}` does not go with `max_in_flight`: give a limit with a window an entry of its own"),
             );
         }
     }
@@ -358,7 +370,7 @@ fn in_flight(
         diagnostics.error(
             max.at,
             below(&place.pointer, "max_in_flight"),
-            format!("1 to {}", u32::MAX),
+            format!("write a number of calls from 1 to {}", u32::MAX),
         );
     }
     diagnostics.note(

@@ -4,7 +4,7 @@ use super::{super::scan_report::ScanReport, Recorder};
 use proto::{
     audit::{RuleNotes, bounded_tool},
     mcp::{Named, events::webhook_origin},
-    policy::{Code, Denial, Policy},
+    policy::{BUDGET_RULE, Code, Denial, Policy, SERVER_RULE},
     replies::Findings,
     scan::Envelope,
 };
@@ -123,7 +123,9 @@ impl Recorder {
         }
         let is_written = matches!(denial.message, Cow::Borrowed(_)) && denial.code == Code::Rule;
         if (is_written || denial.code == Code::Limit)
-            && (denial.rule.starts_with('/') || denial.rule == proto::policy::BUDGET_RULE)
+            && (denial.rule.starts_with('/')
+                || denial.rule == BUDGET_RULE
+                || denial.rule.starts_with(SERVER_RULE))
             && !denial.message.is_empty()
         {
             self.notes().message = Some(denial.message.to_string());
