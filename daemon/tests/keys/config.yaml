@@ -2,7 +2,7 @@
 harmless: [
   .grants.label, .log*, .runtimes, .telemetry*, .reload_interval, .baseline.audit_args, .grants.moved, .grants.hold_max,
   .bounds.*_timeout, .bounds.call_life, .bounds.drain_delay, .bounds.list_wait, .bounds.upstream_idle,
-  .cluster.backups*, .endpoints*, .audit.queue, .servers.*timeout, .servers.*list_ttl,
+  .cluster.backups*, .endpoints*, .audit.queue, .servers.*timeout, .servers.*list_ttl, .servers.limits.on_deny, .servers.limits.wait,
 ]
 not_compared: [
   # Where a node runs, how large it is, and whom it informs.

@@ -1,7 +1,8 @@
 # The revision that release 597c760 gives each policy, as its `tollgate check FILE` prints it. Audit lines name a policy
 # by its revision, so a value here changes only when the document changes or its meaning is corrected.
 # The policies with a window of a minute or less have the revision of their rolling form, and the
-# catalogue's have that of limits for each grant.
+# catalogue's have that of limits for each grant. A native limit with `scope: server` or `all` has its earlier
+# meaning, and so its revision, with `refund_on: [rejected]`.
 # A case is a `file` of config/policies or a `document`; together the documents have every key of the three formats.
 
 - {file: flux_edit_image.yaml, revision: "a07d5a491dffe080"}
@@ -64,8 +65,8 @@
         limits:
           - {counter: a, window: minute, max: 5, scope: session, on_deny: Slow down}
           - {counter: b, window: hour, max: 50, scope: grant, increment: 2}
-          - {counter: c, window: day, max: 12.5, scope: server, increment_from: args.amount}
-          - {counter: d, window: week, max: 7, scope: all, increment: 0.25}
+          - {counter: c, window: day, max: 12.5, scope: server, increment_from: args.amount, refund_on: [rejected]}
+          - {counter: d, window: week, max: 7, scope: all, increment: 0.25, refund_on: [rejected]}
           - {counter: e, window: month, max: 3, key: args.account}
           - {counter: f, window: 90s, max: 3, key: args.account, keys_max: 10, on_unreachable: allow}
           - {counter: g, window: 15m, max: 0, on_unreachable: deny, refund_on: []}
