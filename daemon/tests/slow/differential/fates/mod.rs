@@ -118,7 +118,11 @@ fn configuration(scenes: &[Scene], keys: &Path) -> String {
         }
     }
     let limits = json!([
-        { "counter": "calls", "window": "366d", "max": 1_000_000, "scope": "server", "on_unreachable": "allow" },
+        // A refund shows that the gateway knows a call not to have run.
+        {
+            "counter": "calls", "window": "366d", "max": 1_000_000, "scope": "server",
+            "on_unreachable": "allow", "refund_on": ["rejected"],
+        },
         { "max_in_flight": 1, "scope": "server" },
     ]);
     let policy = json!({ "version": "1", "default": "allow", "all_tools": { "limits": limits } });
