@@ -305,7 +305,8 @@ impl PaidCall {
     }
 
     /// Whether an answer at this time must still take this charge. One whose window has ended is taken again: questions could
-    /// otherwise be saved up, and all be answered in one window. To its server, each answer is another request.
+    /// otherwise be saved up, and all be answered in one window.
+    /// A server's own limit is always taken again, since each answer is another request to it.
     pub fn still_owes(&self, charge: &Charge<'_>, unix_ms: u64) -> bool {
         match charge.limit.kind {
             limit::Kind::InFlight => true,

@@ -94,8 +94,9 @@ pub(crate) fn idle_settings_among(server: &Server, tools: &[Tool]) -> Vec<String
     )
 }
 
-/// Sentences about the overrides, limits, prices and `times` of a server that fit none of its tools, which
-/// are given as names with schemas. This is the one check for servers in files and in the store.
+/// Sentences about the overrides, limits, prices and `times` of a server that fit none of its
+/// tools, which are given as names with schemas. This is the one check for servers in files and in
+/// the store.
 pub fn idle_settings<'t>(
     server: &Server,
     tools: impl Iterator<Item = (&'t str, &'t Value)>,
